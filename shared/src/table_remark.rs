@@ -51,10 +51,16 @@ pub enum Topic {
     MissingColumn = 12,
     /// Columns and types come from the first records, and nothing has checked the others.
     FirstRecords = 13,
+    /// Texts like `3.1` and `3.10` became one number.
+    MergedTexts = 14,
+    /// Amounts in different units were compared or added.
+    MixedUnits = 15,
+    /// Strings of JSON look like numbers or dates.
+    JsonString = 16,
 }
 
 impl Topic {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::Title,
         Self::TotalRow,
         Self::ReadAs,
@@ -68,6 +74,9 @@ impl Topic {
         Self::Blanks,
         Self::MissingColumn,
         Self::FirstRecords,
+        Self::MergedTexts,
+        Self::MixedUnits,
+        Self::JsonString,
     ];
 
     /// Returns the word used in scripts.
@@ -88,6 +97,9 @@ impl Topic {
             Self::Blanks => "blanks",
             Self::MissingColumn => "missing-column",
             Self::FirstRecords => "first-records",
+            Self::MergedTexts => "merged-texts",
+            Self::MixedUnits => "mixed-units",
+            Self::JsonString => "json-string",
         }
     }
 }
@@ -259,6 +271,28 @@ impl fmt::Display for TableRemark {
                 "columns and types are from the first records of each file; later records may \
                  change them, and `describe` reads all"
             ),
+            Topic::MergedTexts => write!(
+                f,
+                "column `{column}` was read as numbers, so `{value}` and `{detail}` are one value; \
+                 to keep them apart, write read_csv(FILE, types = {{{typed}: 'text'}})"
+            ),
+            Topic::MixedUnits => write!(
+                f,
+                "column `{column}` is in `{value}`, but was used with amounts in `{detail}`; units \
+                 are not converted, so multiply one side by their ratio"
+            ),
+            Topic::JsonString => {
+                let advice = match &*self.detail {
+                    "double" => format!("write try_cast({typed} as double)"),
+                    "date" => format!("write strptime({typed}, PATTERN)"),
+                    _ => "drop units and separators with replace, and cast the rest".to_owned(),
+                };
+                write!(
+                    f,
+                    "column `{column}` was taken as text: `{value}` is a string in JSON; for its \
+                     value, {advice}"
+                )
+            }
             Topic::MissingColumn => write!(
                 f,
                 "column `{column}` is null in files that lack it, like {value}"

@@ -150,7 +150,7 @@ impl<K: Key, V: Value, M: Mapper<K, V>> Mapper<K, V> for Viewer<'_, M> {
             ..
         } = self;
         if let Some((header, tally)) = unchecked.take()
-            && looks_like_record(header, block)
+            && looks_like_record(header, Some(block))
         {
             tally.add(0);
         }
@@ -173,6 +173,11 @@ impl<K: Key, V: Value, M: Mapper<K, V>> Mapper<K, V> for Viewer<'_, M> {
     }
 
     fn finish<E: Emit<K, V>>(self, emit: &mut E) -> Result<(), ProgramError> {
+        if let Some((header, tally)) = &self.unchecked
+            && looks_like_record(header, None)
+        {
+            tally.add(0);
+        }
         if let Some(rows) = &self.rows {
             rows.report(self.counters);
         }

@@ -221,6 +221,8 @@ fn header_that_looks_like_a_record_is_counted() {
         ("city,2025,2026\nRome,7,8\n", 0),
         ("city,2026-01-01\nRome,7\n", 0),
         ("id,50\n1,7\n", 0),
+        ("17,2.5,north\n", 1),
+        ("city,2025,2026\n", 0),
         (",0,1\n0,7,8\n", 0),
         ("city,country\nRome,Italy\n", 0),
     ] {

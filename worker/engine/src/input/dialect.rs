@@ -145,8 +145,8 @@ impl Dialect {
     }
 
     /// Returns the delimiter. It must occur in the header and in at least half of the records. If
-    /// several qualify, the winner must give every record as many fields as the header. A comma
-    /// breaks a tie.
+    /// several qualify, the winner must give every record as many fields as the header. Quotes
+    /// break a tie, and then a comma wins.
     fn guess(&self, table: &[u8]) -> Result<u8, InputProblem> {
         let widths = DELIMITERS.map(|delimiter| (delimiter, self.widths(table, delimiter)));
         let separates = |widths: &Vec<usize>| {
@@ -156,7 +156,16 @@ impl Dialect {
         };
         let fitting: Vec<_> = widths.iter().filter(|(_, it)| separates(it)).collect();
         let is_even = |widths: &Vec<usize>| widths.iter().all(|width| *width == widths[0]);
-        let even: Vec<_> = fitting.iter().filter(|(_, it)| is_even(it)).collect();
+        let mut even: Vec<_> = fitting.iter().filter(|(_, it)| is_even(it)).collect();
+        if even.len() > 1 && even.iter().any(|(sign, _)| self.quotes_fit(table, *sign)) {
+            even.retain(|(sign, _)| self.quotes_fit(table, *sign));
+        }
+        // Names and values often have commas, but hardly more tabs than there are commas.
+        if let [(b',', by_commas), (b'\t', by_tabs)] = even.as_slice()
+            && by_tabs[0] > by_commas[0]
+        {
+            return Ok(b'\t');
+        }
         match (fitting.as_slice(), even.as_slice()) {
             ([], _) => Ok(b','),
             ([(only, _)], _) | (_, [(only, _)] | [(only @ b',', _), ..]) => Ok(*only),
@@ -164,6 +173,25 @@ impl Dialect {
                 fitting: fitting.iter().map(|(sign, _)| char::from(*sign)).collect(),
             }),
         }
+    }
+
+    /// Returns true if the first quotes enclose whole fields, with this delimiter.
+    fn quotes_fit(&self, table: &[u8], delimiter: u8) -> bool {
+        let Some(quote) = self.quote else {
+            return true;
+        };
+        memchr::memchr_iter(quote, table)
+            .filter(|at| *at == 0 || Some(table[at - 1]) != self.escape)
+            .take(SAMPLED_MAX)
+            .enumerate()
+            .all(|(number, at)| {
+                let outside = if number.is_multiple_of(2) {
+                    table[..at].iter().rfind(|byte| **byte != b' ')
+                } else {
+                    table[at + 1..].iter().find(|byte| **byte != b' ')
+                };
+                outside.is_none_or(|byte| [delimiter, quote, b'\n', b'\r'].contains(byte))
+            })
     }
 
     /// Returns true if a space follows every delimiter in the first lines: `a, "b, c"`.
@@ -269,8 +297,8 @@ fn separator_line(text: &[u8]) -> Option<(u8, usize)> {
 }
 
 /// Returns true if the header of CSV looks like a record: it has a number or a date, and
-/// has them in the same columns as the first rows.
-pub(crate) fn looks_like_record(header: &CsvHeader, first: &Block<'_>) -> bool {
+/// has them in the same columns as the first rows, if there are any.
+pub(crate) fn looks_like_record(header: &CsvHeader, first: Option<&Block<'_>>) -> bool {
     #[derive(Clone, Copy, PartialEq)]
     enum Class {
         Number,
@@ -287,7 +315,7 @@ pub(crate) fn looks_like_record(header: &CsvHeader, first: &Block<'_>) -> bool {
     }
     let mut columns = vec![Vec::new(); names.len()];
     let mut row = CsvRow::default();
-    for record in first.records().take(SAMPLED_MAX) {
+    for record in first.into_iter().flat_map(Block::records).take(SAMPLED_MAX) {
         let Ok(fields) = row.read(record, names.len()) else {
             continue;
         };
@@ -302,7 +330,10 @@ pub(crate) fn looks_like_record(header: &CsvHeader, first: &Block<'_>) -> bool {
         && (0..)
             .zip(numbers)
             .all(|(number, it)| whole(it) == Some(number));
-    let mut is_alike = false;
+    let mut is_alike = columns.iter().all(Vec::is_empty)
+        && names
+            .iter()
+            .any(|name| class(name).is_some() && !is_year(name));
     for (name, values) in names.iter().zip(&columns) {
         let share = |of| values.iter().filter(|value| class(value) == of).count();
         match class(name) {

@@ -288,7 +288,7 @@ impl FileSplit {
         let mut is_record =
             (self.range.start > 0 || self.reading.table != TableFormat::Csv).then_some(false);
         while let Some(block) = blocks.next().map_err(|error| self.with_line(error))? {
-            is_record.get_or_insert_with(|| super::looks_like_record(&header, &block));
+            is_record.get_or_insert_with(|| super::looks_like_record(&header, Some(&block)));
             // The splitter passes on only the errors of programs.
             let mut failure = None;
             let read = row.each(&block, header.names().len(), |record, fields| {
@@ -310,11 +310,14 @@ impl FileSplit {
             }
         }
         input.check()?;
+        let is_record = is_record.unwrap_or_else(|| {
+            self.range.end >= file.bytes && super::looks_like_record(&header, None)
+        });
         let passed_over = [
             (PassedOver::NoLogLine, input.other_lines().0),
             (PassedOver::ShortRow, row.short_rows()),
             (PassedOver::RepeatedHeader, repeated),
-            (PassedOver::NoHeader, u64::from(is_record == Some(true))),
+            (PassedOver::NoHeader, u64::from(is_record)),
         ];
         let passed_over = passed_over.into_iter().filter(|(_, count)| *count > 0);
         let counters = passed_over.map(|(why, count)| (why.counter().to_owned(), count));

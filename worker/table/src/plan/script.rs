@@ -18,6 +18,7 @@ use vivat_engine::{EngineError, StageSetting, Target};
 use vivat_shared::reading::Reading;
 use vivat_shared::table_output::Operation;
 
+use crate::plan::differences::{Suspects, watching_rule};
 use crate::plan::logical::{Logical, WrittenTable};
 use crate::plan::question::ProgramQuery;
 use crate::plan::session::session;
@@ -26,8 +27,7 @@ use crate::plan::tuning::Tuning;
 use crate::sink::Layout;
 use crate::source::{Extra, PlannedTable, RewrittenTable, Settings, Table};
 use crate::sql::names::{Spellings, names_files};
-use crate::sql::rewrite::{scopes, volatile::VolatileTables};
-use crate::sql::{self, Parsed, SqlError};
+use crate::sql::{self, Parsed, SqlError, rewrite::scopes, rewrite::volatile::VolatileTables};
 
 /// All that a plan depends on, beside the step's parameters.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -79,7 +79,7 @@ impl Script {
             Request::Sql(query) => Self {
                 statements: sql::script(query)?,
                 question: None,
-                settings: Settings::of_sql(setting.format, reading),
+                settings: Settings::of_sql(query, setting.format, reading),
                 text_values: TextValues::default(),
                 table: WrittenTable::from_parameters(setting.parameters),
             },
@@ -118,6 +118,11 @@ impl Script {
             }
             last => matches!(last, Some(ast::Statement::ExplainTable { .. })),
         }
+    }
+
+    /// Returns the differences from DuckDB that its statements can meet.
+    pub(crate) fn suspects(&self) -> Suspects {
+        Suspects::new(self.statements.iter().map(|parsed| &parsed.typed))
     }
 
     /// Returns true if its result is the plan of a query.
@@ -178,6 +183,7 @@ impl Script {
                 state,
             });
         }
+        session.add_analyzer_rule(Arc::new(watching_rule(self.suspects())));
         let mut spellings = self.register(&session, plan_inputs, target)?;
         self.text_values.begin(&plan_inputs.tables);
         let mut volatile = VolatileTables::default();
@@ -191,9 +197,12 @@ impl Script {
             let now = timestamp_us_to_datetime(plan_inputs.now_ns / 1_000).map(|now| now.and_utc());
             state.execution_props_mut().query_execution_start_time = now;
             let describe = |query| self.columns_of(query, &state);
-            scopes::resolve(&mut tree, &describe)?;
+            scopes::resolve(&mut tree, &describe, &|alias, planned| {
+                spellings.of_subquery(&parsed.typed, alias, planned)
+            })?;
             let statement = Statement::Statement(Box::new(tree));
-            let plan = self.text_values.plan(&mut state, statement).await?;
+            let mut plan = self.text_values.plan(&mut state, statement).await?;
+            spellings.name_described(&parsed.typed, &mut plan);
             // `select ... into` is a query to the parser.
             let is_view = !parsed.statement.has_result();
             let allowed = SQLOptions::new()

@@ -27,6 +27,7 @@ use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::basic::{Compression, Type, ZstdLevel};
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::WriterProperties;
+use vivat_engine::written_row;
 
 use crate::types::texts::{JsonOfQuery, JsonOfTexts, TRIMMED, query_texts, texts, write_rows};
 use crate::types::{conform, strict_cast};
@@ -309,7 +310,32 @@ fn as_csv(batch: &RecordBatch) -> Result<Vec<u8>> {
         .with_header(false)
         .build(Vec::new());
     writer.write(batch)?;
-    Ok(writer.into_inner())
+    Ok(keep_blank_rows(writer.into_inner()))
+}
+
+/// Quotes the first field of each row that readers would skip as a line of bare separators.
+fn keep_blank_rows(rows: Vec<u8>) -> Vec<u8> {
+    // `str` finds line ends far faster than a loop over bytes does.
+    let has_blank_line = str::from_utf8(&rows).is_ok_and(|text| {
+        text.lines()
+            .any(|line| line.bytes().all(|byte| b", \t".contains(&byte)))
+    });
+    if !has_blank_line {
+        return rows;
+    }
+
+    let (mut kept, mut row, mut is_quoted) = (Vec::new(), Vec::new(), false);
+    for byte in rows {
+        is_quoted ^= byte == b'"';
+        if byte == b'\n' && !is_quoted {
+            written_row::keep_blank(&mut row);
+            kept.append(&mut row);
+            kept.push(byte);
+        } else {
+            row.push(byte);
+        }
+    }
+    kept
 }
 
 fn as_texts(batch: &RecordBatch) -> Result<Vec<u8>> {

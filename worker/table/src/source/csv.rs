@@ -16,6 +16,7 @@ use super::Selection;
 use super::column::Column;
 use super::declared::{DeclaredColumn, misfit};
 use super::pass::RecordCounter;
+use super::spellings::{NumberTexts, Spellings};
 use super::tags::tagged;
 use super::text::{Batches, NO_UTF_8};
 use super::values::arrow_type;
@@ -57,18 +58,25 @@ impl Header {
         options: &super::ColumnOptions,
         selection: &Selection,
         seen: &mut RecordCounter<'_>,
+        spellings: &mut Spellings,
     ) -> Result<Observations, EngineError> {
         let name = split.whole.file.display.rsplit('/').next();
         name.unwrap_or_default().clone_into(&mut self.file);
-        options.rows(
-            split,
-            &mut HeaderInspector {
-                header: self,
-                selection,
-                of_file: Vec::new(),
-                seen,
-            },
-        )
+        let mut inspector = HeaderInspector {
+            header: self,
+            selection,
+            of_file: Vec::new(),
+            seen,
+        };
+        let read = options.rows(split, &mut inspector);
+
+        for (_, position, numbers) in inspector.of_file {
+            let (name, values) = &self.columns[position];
+            if arrow_type(values.column_type()).is_numeric() {
+                spellings.numbers.insert(name.to_lowercase(), numbers);
+            }
+        }
+        read
     }
 
     /// Adds the records that follow.
@@ -198,7 +206,7 @@ struct HeaderInspector<'l, 's> {
     header: &'l mut Header,
     selection: &'l Selection,
     /// The position of each selected column in the file, and in `header`.
-    of_file: Vec<(usize, usize)>,
+    of_file: Vec<(usize, usize, NumberTexts)>,
     seen: &'l mut RecordCounter<'s>,
 }
 
@@ -208,17 +216,21 @@ impl Rows for HeaderInspector<'_, '_> {
             let is_selected = self.selection.has(&name);
             let position = self.header.position(name);
             if is_selected {
-                self.of_file.push((own, position));
+                self.of_file.push((own, position, NumberTexts::default()));
             }
         }
         Ok(())
     }
 
     fn row(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<(), EngineError> {
-        for (own, position) in &self.of_file {
+        for (own, position, numbers) in &mut self.of_file {
             // Bytes that are not UTF-8 matter only if the query needs their column.
             let text = str::from_utf8(fields.get(*own)).unwrap_or("\u{FFFD}");
-            self.header.columns[*position].1.add(text);
+            let values = &mut self.header.columns[*position].1;
+            values.add(text);
+            if !values.stays_text() {
+                numbers.add(text);
+            }
         }
         self.seen.record(offset)
     }

@@ -12,6 +12,7 @@ use vivat_shared::reading::TableFormat;
 
 use super::name_sets::{NameSets, Names};
 use super::parquet::{FarTimes, MergedStatistics};
+use super::spellings::Spellings;
 use super::{Selection, csv, json, no_table};
 use crate::types::FileColumns;
 
@@ -27,6 +28,7 @@ pub(crate) struct Findings {
     pub(crate) observed: Observations,
     pub(super) header: csv::Header,
     pub(super) object: json::Object,
+    pub(super) spellings: Spellings,
     pub(super) footers: Footers,
     pub(super) far_times: FarTimes,
     /// Only a sample has them.
@@ -74,6 +76,7 @@ impl Findings {
         self.observed.merge(&later.observed);
         self.header.merge(later.header);
         self.object.merge(later.object);
+        self.spellings.merge(later.spellings);
         self.footers.merge(later.footers);
         self.far_times.merge(later.far_times);
         self.name_sets.merge(later.name_sets);

@@ -17,7 +17,7 @@ use vivat_shared::table_remark::TableRemark;
 use super::declared::{with_declared, with_declared_texts};
 use super::remembered::Remembered;
 use super::settings::Consumer;
-use super::tags::TextTag;
+use super::tags::{TextTag, without_values};
 use super::{
     Depth, Findings, Inspection, Pass, Piece, PlannedFile, PlannedTable, Selection, Settings,
     Sizes, TableKind, Versions, lines, no_table, splits, stated,
@@ -408,6 +408,14 @@ impl InspectedInput {
             .counters
             .insert(counters::MAP_INPUT_BYTES.to_owned(), self.bytes());
         observed.details.extend(self.retyped.iter().cloned());
+        if self.settings.consumer == Consumer::Sql && self.format == Some(TableFormat::Csv) {
+            let (fields, spellings) = (self.found.schema.fields(), &self.findings.spellings);
+            observed.details.extend(
+                fields
+                    .iter()
+                    .filter_map(|field| spellings.merged_texts(field)),
+            );
+        }
         observed
     }
 
@@ -451,6 +459,20 @@ impl InspectedInput {
         Ok(found)
     }
 
+    /// Tells the planner of a column without values, and of strings that look like values.
+    fn with_hints(&self, field: Field, findings: &Findings) -> Field {
+        let is_empty = match findings.header.values(field.name()) {
+            Some(values) => values.is_undecided(),
+            None => !findings.object.has_values(field.name()),
+        };
+        // A load takes the type of such a column from its table.
+        if is_empty && !self.is_source() {
+            without_values(field)
+        } else {
+            findings.spellings.tagged(field)
+        }
+    }
+
     fn inferred_columns(&self, findings: &Findings) -> Inferred {
         let consumer = self.settings.consumer;
         let mut fields = match consumer {
@@ -460,6 +482,12 @@ impl InspectedInput {
         };
         if consumer == Consumer::Program {
             fields = fields.into_iter().map(without_times).collect();
+        }
+        if self.settings.has_hints {
+            fields = fields
+                .into_iter()
+                .map(|field| self.with_hints(field, findings))
+                .collect();
         }
         let fields = fields
             .into_iter()

@@ -20,6 +20,7 @@ use vivat_shared::shown::shown;
 
 use super::column::{Column, misfit};
 use super::pass::RecordCounter;
+use super::spellings::{JsonTexts, Spellings};
 use super::text::Batches;
 use super::values::arrow_type;
 use super::{HAS_JSON, Selection};
@@ -32,7 +33,7 @@ const FIELDS_MAX: usize = 2_000;
 enum Shape {
     #[default]
     Null,
-    Plain(Values),
+    Plain(Values, #[serde(skip)] Box<JsonTexts>),
     Object(Object),
     List(Box<Shape>),
     Mixed,
@@ -84,6 +85,20 @@ impl Object {
         }
     }
 
+    /// Moves what [`Self::read`] has noticed of strings. `path` has the keys that lead here.
+    pub(super) fn take_strings(&mut self, path: &[String], spellings: &mut Spellings) {
+        for (key, shape) in &mut self.fields {
+            let path = [path, std::slice::from_ref(key)].concat();
+            match shape {
+                Shape::Plain(_, texts) => {
+                    spellings.strings.insert(path, std::mem::take(&mut **texts));
+                }
+                Shape::Object(object) => object.take_strings(&path, spellings),
+                Shape::Null | Shape::List(_) | Shape::Mixed => {}
+            }
+        }
+    }
+
     /// Adds a key that has had no value.
     pub(super) fn add_key(&mut self, key: &str) {
         self.field(key);
@@ -113,7 +128,7 @@ impl Object {
                 let field = Field::new(name, shape.data_type(), true);
                 match shape {
                     Shape::Mixed => field.with_metadata([(HAS_JSON.to_owned(), String::new())]),
-                    Shape::Null | Shape::Plain(_) | Shape::Object(_) | Shape::List(_) => field,
+                    Shape::Null | Shape::Plain(..) | Shape::Object(_) | Shape::List(_) => field,
                 }
             })
             .collect()
@@ -135,7 +150,7 @@ impl Shape {
                 Some(b'{') => Self::Object(Object::default()),
                 Some(b'[') => Self::List(Box::default()),
                 Some(b'n') | None => Self::Null,
-                Some(_) => Self::Plain(Values::default()),
+                Some(_) => Self::Plain(Values::default(), Box::default()),
             };
         }
         match (&mut *self, first) {
@@ -148,9 +163,20 @@ impl Shape {
             (Self::List(item), Some(b'[')) => {
                 elements(json).for_each(|element| item.add(element, depth + 1))
             }
-            (Self::Plain(values), Some(b'"')) => values.add_text(&text_of(json)),
-            (Self::Plain(values), Some(b'-' | b'0'..=b'9' | b't' | b'f')) => values.add(json),
-            (Self::Plain(_) | Self::Object(_) | Self::List(_), Some(_)) => *self = Self::Mixed,
+            (Self::Plain(values, texts), Some(b'"')) => {
+                let text = text_of(json);
+                values.add_text(&text);
+                if values.stays_text() {
+                    texts.add_string(&text);
+                } else {
+                    texts.add_value(&text);
+                }
+            }
+            (Self::Plain(values, texts), Some(b'-' | b'0'..=b'9' | b't' | b'f')) => {
+                values.add(json);
+                texts.add_value(json);
+            }
+            (Self::Plain(..) | Self::Object(_) | Self::List(_), Some(_)) => *self = Self::Mixed,
         }
     }
 
@@ -158,7 +184,7 @@ impl Shape {
         match (&mut *self, later) {
             (_, Self::Null) => {}
             (Self::Null, later) => *self = later,
-            (Self::Plain(values), Self::Plain(later)) => values.merge(&later),
+            (Self::Plain(values, _), Self::Plain(later, _)) => values.merge(&later),
             (Self::List(item), Self::List(later)) => item.merge(*later),
             (Self::Object(object), Self::Object(later)) => {
                 object.merge(later);
@@ -166,7 +192,7 @@ impl Shape {
                     *self = Self::Mixed;
                 }
             }
-            (Self::Plain(_) | Self::List(_) | Self::Object(_) | Self::Mixed, _) => {
+            (Self::Plain(..) | Self::List(_) | Self::Object(_) | Self::Mixed, _) => {
                 *self = Self::Mixed;
             }
         }
@@ -175,7 +201,7 @@ impl Shape {
     fn is_undecided(&self) -> bool {
         match self {
             Self::Null => true,
-            Self::Plain(values) => values.is_undecided(),
+            Self::Plain(values, _) => values.is_undecided(),
             Self::Object(object) => object.is_undecided(&Selection::All),
             Self::List(item) => item.is_undecided(),
             Self::Mixed => false,
@@ -184,7 +210,7 @@ impl Shape {
 
     fn data_type(&self) -> DataType {
         match self {
-            Self::Plain(values) => arrow_type(values.column_type()),
+            Self::Plain(values, _) => arrow_type(values.column_type()),
             Self::Object(object) if !object.fields.is_empty() => {
                 DataType::Struct(object.fields().into())
             }

@@ -10,6 +10,7 @@ use vivat_shared::details::Observations;
 use super::csv;
 use super::inspect::without_times;
 use super::pass::RecordCounter;
+use super::spellings::Spellings;
 use super::text::Batches;
 use crate::types::texts::NUMBERS;
 
@@ -29,6 +30,7 @@ impl OwnTable {
                 &super::ColumnOptions::default(),
                 &super::Selection::All,
                 &mut RecordCounter::new(&cancel, u64::MAX),
+                &mut Spellings::default(),
             )?;
         }
         let fields = header

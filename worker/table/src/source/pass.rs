@@ -172,8 +172,11 @@ impl Pass {
             findings.object.read(&split, &mut seen)
         } else {
             let options = &self.settings.columns;
-            findings.header.read(&split, options, columns, &mut seen)
+            findings
+                .header
+                .read(&split, options, columns, &mut seen, &mut findings.spellings)
         };
+        findings.object.take_strings(&[], &mut findings.spellings);
 
         findings.observed = match read {
             Err(EngineError::Cancelled) if seen.has_enough() => Observations::default(),

@@ -54,6 +54,8 @@ pub(crate) struct Settings {
     format: Named,
     reading: Reading,
     pub(super) consumer: Consumer,
+    /// Columns may get metadata for remarks on JSON, and about their lack of values.
+    pub(super) has_hints: bool,
     /// The version of a Delta table that the query asks for.
     pub(super) version: Option<u64>,
     /// The query asks for so many commits of a Delta table, instead of its rows.
@@ -79,15 +81,18 @@ impl Settings {
             format,
             reading,
             consumer: Consumer::Batches,
+            has_hints: false,
             version: None,
             history: None,
         }
     }
 
     /// Returns the settings of a query.
-    pub(crate) fn of_sql(format: InputFormat, reading: Reading) -> Self {
+    pub(crate) fn of_sql(query: &str, format: InputFormat, reading: Reading) -> Self {
         Self {
             consumer: Consumer::Sql,
+            // DataFusion refuses a recursive query whose two parts differ in their metadata.
+            has_hints: !query.to_lowercase().contains("recursive"),
             ..Self::new(format, reading)
         }
     }

@@ -25,6 +25,11 @@ const TYPE: &str = "vivat:type";
 const REMARK: &str = "vivat:remark";
 /// The remark about a word like `n/a`.
 const MISSING: &str = "vivat:missing";
+/// The column is text only because all its values are missing.
+const EMPTY: &str = "vivat:empty";
+/// The remark on strings of JSON, after the keys that lead to them. It is in the metadata of the
+/// column, because that of an inner field would be a part of the column's type.
+const STRINGS: &str = "vivat:strings";
 
 /// Returns the field with what is known about its texts.
 pub(super) fn tagged(field: Field, texts: TextColumn) -> Field {
@@ -79,9 +84,41 @@ fn fact(topic: &str, value: &str) -> String {
 }
 
 pub(crate) fn has_tags(fields: &Fields) -> bool {
-    fields
+    fields.iter().any(|field| {
+        TextTag::from_field(field).is_some()
+            || has_no_values(field)
+            || field.metadata().keys().any(|key| key.starts_with(STRINGS))
+    })
+}
+
+fn with_fact(field: Field, fact: String) -> Field {
+    let metadata = field.metadata().clone().with(fact, "");
+    field.with_metadata(metadata)
+}
+
+pub(super) fn without_values(field: Field) -> Field {
+    with_fact(field, EMPTY.to_owned())
+}
+
+pub(crate) fn has_no_values(field: &Field) -> bool {
+    let is_marked = [EMPTY, UNDECIDED]
         .iter()
-        .any(|field| TextTag::from_field(field).is_some())
+        .any(|key| field.metadata().contains_key(*key));
+    is_marked && *field.data_type() == DataType::Utf8
+}
+
+pub(super) fn with_json_remark(field: Field, path: &[String], remark: &TableRemark) -> Field {
+    with_fact(field, format!("{STRINGS}{}{}", json!(path), json!(remark)))
+}
+
+/// Returns the remark on the strings of a column of JSON, or of the field at `path` in it.
+pub(crate) fn json_remark(field: &Field, path: &[&str]) -> Option<TableRemark> {
+    let topic = fact(STRINGS, &json!(path).to_string());
+    let remarks = field
+        .metadata()
+        .keys()
+        .filter_map(|key| key.strip_prefix(&topic));
+    serde_json::from_str(remarks.min()?).ok()
 }
 
 /// What is known about the texts of a column.
@@ -141,6 +178,13 @@ impl TextTag {
         })
     }
 
+    /// Returns the currency or unit of the amounts, if they have one.
+    pub(crate) fn unit(&self) -> Option<String> {
+        let (_, unit, _): (Notation, String, ColumnType) =
+            serde_json::from_str(self.get(NOTATION)?).ok()?;
+        Some(unit).filter(|unit| !unit.is_empty())
+    }
+
     /// Returns what the user must know if a query needs the values.
     pub(crate) fn remark(&self) -> Option<TableRemark> {
         let topic = match (self.get(REMARK), self.conversion()) {
@@ -183,6 +227,18 @@ pub(crate) struct Conversion {
 }
 
 impl Conversion {
+    /// What a column without values may stand for, the more likely first.
+    pub(crate) const OF_EMPTY_COLUMNS: [Self; 2] = [
+        Self {
+            notation: Notation::DecimalPoint,
+            data_type: DataType::Int64,
+        },
+        Self {
+            notation: Notation::DayFirst,
+            data_type: DataType::Date32,
+        },
+    ];
+
     pub(crate) fn has_decimal_comma(&self) -> bool {
         self.notation == Notation::DecimalComma
     }

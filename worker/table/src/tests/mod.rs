@@ -1,17 +1,20 @@
 //! Runs queries over files in a temporary directory, stage by stage as a cluster would.
 
+mod differences;
 mod guesses;
 mod kept;
 mod loads;
 mod programs;
 mod queries;
 mod random;
+mod read_back;
 mod shortcuts;
 mod sqllogic;
 mod stages;
 mod surveys;
 mod text_rows;
 mod text_values;
+mod type_pairs;
 mod wide;
 mod witness;
 

@@ -246,3 +246,102 @@ fn advice_of_a_remark_names_its_column_also_if_that_is_a_keyword() {
         assert_eq!(answer.split_once('|').unwrap().1, row);
     }
 }
+
+/// Checks that each query's remarks have a text, or that there are none if that is empty.
+#[track_caller]
+fn check_remarks(files: &Files, cases: &[(&str, &str)]) {
+    for (query, expected) in cases {
+        files.run(query, "csv").unwrap();
+        let said = remarks(files);
+        assert!(said.contains(expected), "{query}: {said}");
+        assert_eq!(said.is_empty(), expected.is_empty(), "{query}: {said}");
+    }
+}
+
+#[test]
+fn two_texts_that_become_one_number_get_a_remark() {
+    let late = format!("v\n{}3.10\n", "3.1\n".repeat(2_000));
+    let files = Files::new(&[
+        ("d/a.csv", "v\n3.1\n"),
+        ("d/b.csv", "v\n3.10\n"),
+        ("late.csv", &late),
+        ("codes.csv", "v\n1E3\n1000\n"),
+        ("prices.csv", "v\n2.5\n3.10\n10\n10.00\n"),
+    ]);
+    check_remarks(
+        &files,
+        &[
+            ("from 'd'", "`3.1` and `3.10`"),
+            ("select distinct v from 'late.csv'", "`3.1` and `3.10`"),
+            ("from 'codes.csv'", "`1E3` and `1000`"),
+            ("from 'prices.csv'", ""),
+            ("from read_csv('d', types = {v: 'text'})", ""),
+        ],
+    );
+}
+
+#[test]
+fn amounts_in_different_units_get_a_remark_where_they_meet() {
+    let files = Files::new(&[("t.csv", "used,quota,price\n900 MB,2 GB,$5\n")]);
+    for (expression, is_mixed) in [
+        ("used > quota", true),
+        ("used > '1 GB'", true),
+        ("quota - used", true),
+        ("used / quota", true),
+        ("sum(used) < max(quota)", true),
+        ("used > '1 MB'", false),
+        ("used > quota * 1000", false),
+        ("price / quota", false),
+    ] {
+        files
+            .run(&format!("select {expression} from 't.csv'"), "csv")
+            .unwrap();
+        assert_eq!(
+            remarks(&files).contains("not converted"),
+            is_mixed,
+            "{expression}"
+        );
+    }
+}
+
+#[test]
+fn strings_of_json_stay_texts_and_get_a_remark_where_they_are_ordered() {
+    let records = r#"{"ms":9,"day":"22 Apr 2024","a":{"cost":"$5"},"n":1,"who":"Al ","word":"x"}
+{"ms":"10","day":"5 Feb 2024","a":{"cost":"$12"},"n":"many","who":"Al","word":"y"}"#;
+    let files = Files::new(&[("t.jsonl", records)]);
+    files.gives("select max(ms) m from 't.jsonl'", "m|9");
+    files.gives(
+        "with recursive r as (select ms from 't.jsonl' union all \
+         select ms || '0' from r where ms = '9') select count(*) n from r",
+        "n|3",
+    );
+    check_remarks(
+        &files,
+        &[
+            ("select max(ms) from 't.jsonl'", "try_cast(ms as double)"),
+            ("from 't.jsonl' where ms > '5'", "`10` is a string"),
+            ("from 't.jsonl' order by day", "strptime(day"),
+            ("select min(a.cost) from 't.jsonl'", "`$5` is a string"),
+            ("from 't.jsonl' order by n", "`many` is not a number"),
+            ("from 't.jsonl' where who = 'Al'", "trim(who)"),
+            ("select max(ms::int), max(word) from 't.jsonl'", ""),
+            ("from 't.jsonl' where ms = '10'", ""),
+        ],
+    );
+}
+
+#[test]
+fn column_without_values_can_be_computed_with() {
+    let files = Files::new(&[
+        ("t.csv", "id,x\n1,\n"),
+        ("na.csv", "id,x\n1,n/a\n"),
+        ("t.jsonl", r#"{"id":1,"x":null}"#),
+    ]);
+    for name in ["t.csv", "na.csv", "t.jsonl"] {
+        files.gives(&format!("select id from '{name}' where x * 2 > 1"), "id");
+        files.gives(
+            &format!("select count(*) n, sum(x) s, avg(x * 2) a from '{name}'"),
+            "n,s,a|1,,",
+        );
+    }
+}

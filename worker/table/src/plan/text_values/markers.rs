@@ -47,11 +47,11 @@ fn wrap(expression: &mut ast::Expr, marker: &str) {
 
 /// Returns the operands of arithmetic, and of functions that take only numbers or dates.
 fn value_operands(expression: &mut ast::Expr) -> Vec<&mut ast::Expr> {
-    use BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus};
+    use BinaryOperator::{Divide, DuckIntegerDivide, Minus, Modulo, Multiply, Plus};
     match expression {
         ast::Expr::BinaryOp {
             left,
-            op: Plus | Minus | Multiply | Divide | Modulo,
+            op: Plus | Minus | Multiply | Divide | DuckIntegerDivide | Modulo,
             right,
         } => vec![left, right],
         ast::Expr::UnaryOp {
@@ -80,10 +80,16 @@ fn value_operands(expression: &mut ast::Expr) -> Vec<&mut ast::Expr> {
 }
 
 fn takes_values(name: &str) -> bool {
-    const NAMES: [&str; 16] = [
+    const NAMES: [&str; 22] = [
         "avg",
         "sum",
         "median",
+        "stddev",
+        "stddev_pop",
+        "stddev_samp",
+        "var",
+        "var_pop",
+        "var_samp",
         "percentile_cont",
         "quantile_cont",
         "date_part",
@@ -115,6 +121,10 @@ fn may_need_values(expression: &ast::Expr) -> bool {
                 | BinaryOperator::LtEq
                 | BinaryOperator::Gt
                 | BinaryOperator::GtEq
+                | BinaryOperator::Plus
+                | BinaryOperator::Minus
+                | BinaryOperator::Multiply
+                | BinaryOperator::Divide
         ),
         ast::Expr::CompoundFieldAccess { access_chain, .. } => {
             matches!(access_chain.last(), Some(ast::AccessExpr::Subscript(_)))

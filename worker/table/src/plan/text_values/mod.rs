@@ -16,6 +16,7 @@ mod function;
 mod lists;
 mod markers;
 mod operators;
+mod remarks;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ use parking_lot::Mutex;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use self::markers::{MARKER, VALUE_MARKER, mark};
-use crate::source::{Conversion, PlannedTable, TextTag};
+use crate::source::{Conversion, PlannedTable, TextTag, has_no_values};
 
 /// What a script has done with tagged columns.
 #[derive(Debug, Clone, Default)]
@@ -42,6 +43,10 @@ pub(crate) struct TextUses {
     /// The words for missing values of the columns that are used by value.
     null_words: BTreeSet<TableRemark>,
     has_tags: bool,
+    /// The query computes with a column that has no values.
+    uses_empty_column: bool,
+    /// What such columns become. They stay texts unless the query cannot be planned so.
+    empty_as: Option<Conversion>,
 }
 
 /// Plans the statements of a script, and notes their uses of tagged columns.
@@ -88,10 +93,23 @@ impl TextValues {
         }
         state.register_expr_planner(Arc::new(self.clone()))?;
 
-        let error = match state.statement_to_plan(statement).await {
+        let error = match state.statement_to_plan(statement.clone()).await {
             Ok(plan) => return operators::rewrite(plan, &mut self.0.lock()),
             Err(error) => error,
         };
+
+        // `sum(refund)` must also work on a day without refunds.
+        let uses_empty_column = self.0.lock().uses_empty_column;
+        if uses_empty_column {
+            for conversion in Conversion::OF_EMPTY_COLUMNS {
+                self.0.lock().empty_as = Some(conversion);
+                let planned = state.statement_to_plan(statement.clone()).await;
+                self.0.lock().empty_as = None;
+                if let Ok(plan) = planned {
+                    return operators::rewrite(plan, &mut self.0.lock());
+                }
+            }
+        }
 
         // A query like `replace(max(price), '$', '')` counts on texts throughout.
         let plan = state.statement_to_plan(unmarked).await.map_err(|_| error)?;
@@ -120,6 +138,7 @@ impl ExprPlanner for TextValues {
             scope.rewrite(&mut marked)?;
         } else {
             scope.by_value(&mut marked);
+            scope.type_empty_column(&mut marked);
         }
         Ok(PlannerResult::Planned(marked))
     }
@@ -165,9 +184,40 @@ impl Scope<'_> {
         self.convert(expression, false);
     }
 
+    fn is_empty_column(&self, operand: &Expr) -> bool {
+        operand.try_as_col().is_some()
+            && self
+                .field(operand)
+                .is_some_and(|field| has_no_values(&field))
+    }
+
+    /// Makes numbers of such a column in arithmetic with a number. In `where`, DataFusion would
+    /// refuse the text too late for another attempt.
+    fn empty_beside_number(&self, operand: &mut Expr, other: &Expr) {
+        if self.is_empty_column(operand)
+            && self
+                .field(other)
+                .is_some_and(|field| field.data_type().is_numeric())
+        {
+            let [numbers, _] = Conversion::OF_EMPTY_COLUMNS;
+            *operand = function::value(std::mem::take(operand), numbers, false);
+        }
+    }
+
+    /// Gives a column without values the type that this attempt at a plan tries.
+    fn type_empty_column(&mut self, operand: &mut Expr) {
+        if self.is_empty_column(operand) {
+            self.uses.uses_empty_column = true;
+            if let Some(conversion) = self.uses.empty_as.clone() {
+                *operand = function::value(std::mem::take(operand), conversion, false);
+            }
+        }
+    }
+
     /// Returns true if it has changed the expression.
     fn convert(&mut self, expression: &mut Expr, is_lenient: bool) -> bool {
         let Some(tag) = self.tag(expression) else {
+            self.note_ordered_strings(expression);
             return false;
         };
         let Some(conversion) = self.use_values(&tag) else {
@@ -187,6 +237,11 @@ impl Scope<'_> {
 
     /// Notes that texts are matched as they are written, with any blanks around them.
     fn by_text(&mut self, expression: &Expr) {
+        let of_json = self.remark_on_strings(expression);
+        self.uses
+            .remarks
+            .extend(of_json.filter(|remark| remark.topic() == Topic::Blanks));
+
         let padded = self.tag(expression).filter(|tag| !tag.has_values());
         self.uses
             .remarks
