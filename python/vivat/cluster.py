@@ -6,13 +6,14 @@ import json
 import os
 import re
 import secrets
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Union
+from typing import Any, Callable, Union
 
 from vivat.command import Changes, Command, cleaning_up, words_of, words_of_parameters
+from vivat.each_file import Files, run_each
 from vivat.errors import Conflict, NotFound, UsageError, VivatError, usage
 from vivat.flow import Flow
 from vivat.job import Job, has_failed_inputs
@@ -20,12 +21,13 @@ from vivat.plan import Plan
 from vivat.progress import Progress
 from vivat.queries import names_table
 from vivat.result import Result, format_in, writes_table, written_to
+from vivat.result_inputs import place_of, queried, refuse_copies
 from vivat.saved import Saved, suffix_of
 from vivat.written import KINDS, Parquet, Table, input_of
 
 Name = Union[str, "os.PathLike[str]"]
-# One file or pattern, or several.
-Inputs = Union[Name, Iterable[Name]]
+# One file, pattern or result, or several.
+Inputs = Union[Name, Result, Iterable[Union[Name, Result]]]
 
 
 # Page size for listing jobs. Each page costs one run of the command.
@@ -100,6 +102,9 @@ class Cluster:
             result = Result(handle._parts, is_table, job)
         else:
             result = KINDS.get(wanted, Result)(written_to(Path(place)), is_table, job, keep)
+        # Of a program's table, only the first part has the header.
+        if output and not is_table:
+            result.place = place if "://" in place else os.path.abspath(place)
         if has_failed_inputs(job):
             result.failures = self._failures(handle, place)
         return result
@@ -128,7 +133,9 @@ class Cluster:
         """Submits a job and returns it at once. The same `key` gives the same job."""
         flags = words_of({"key": key, **options})
         words = ["submit", os.fspath(program), *flags, *words_of_parameters(params or {})]
-        answer = self._command.json(*words, "--", *_names(inputs))
+        names = _names(inputs)
+        refuse_copies(names)
+        answer = self._command.json(*words, "--", *names)
         return Job(self._command, answer["job_id"])
 
     def sql(self, query: str, /, **tables: Any) -> Result:
@@ -146,9 +153,7 @@ class Cluster:
             raise usage("the statement is not a query", "execute(statement) runs it")
         keep = TemporaryDirectory(prefix="vivat-result-")
         result = Path(keep.name, "result.parquet")
-        with self._tables(tables) as words, Progress(True) as changes:
-            words += ["--output-format=parquet", f"--output={result}"]
-            job = self._command.json("sql", *words, "--", query, changes=changes)
+        job = self._query(query, tables, {"output_format": "parquet", "output": str(result)}, True)
         if not result.exists():
             raise UsageError("the statement is not a query", code="usage", exit=2)
         return Parquet(written_to(result), True, job, keep)
@@ -176,9 +181,8 @@ class Cluster:
             is_only_new = name.lower() == str(options.get("only_new", "")).lower()
             if is_only_new and not isinstance(table, (str, os.PathLike)):
                 raise usage(f"only_new takes files, and {name} is none", "name a folder or pattern")
-        flags = words_of({"output": place, "parts_format": suffix[1:], **options})
-        with self._tables(tables or {}, place) as words, Progress(progress) as changes:
-            job = self._command.json("sql", *words, *flags, "--", query, changes=changes)
+        options = {"output": place, "parts_format": suffix[1:], **options}
+        job = self._query(query, tables or {}, options, progress)
         if not isinstance(job, dict):
             raise usage("the statement is not a query")
         if format == "delta" or options.get("partition_by"):
@@ -198,24 +202,32 @@ class Cluster:
         Returns the job as `vivat job show` has it; its `remarks` say what has changed. `tables` and
         `options` are those of `write_sql`, like `yes=True`.
         """
-        # With a key, the command refuses several statements before it runs one.
-        flags = words_of({"key": secrets.token_hex(16), **options})
-        with self._tables(tables or {}) as words, Progress(progress) as changes:
-            job = self._command.json("sql", *words, *flags, "--", statement, changes=changes)
+        job = self._query(statement, tables or {}, options, progress)
         if not isinstance(job, dict):
             raise usage("the statement runs no job")
         return job
 
-    @contextmanager
-    def _tables(self, tables: Mapping[str, Any], output: str | None = None) -> Iterator[list[str]]:
-        """Yields the flags that name the tables of a query."""
+    def _query(
+        self, query: str, tables: Mapping[str, Any], options: Mapping[str, Any], progress: bool
+    ) -> Any:
+        """Runs `vivat sql` with these tables and flags, and returns its answer."""
+        output = options.get("output")
+        kept = output if "parts_format" in options else None
+
+        def run(places: Mapping[str, str]) -> Any:
+            words = [f"--table={name}={place}" for name, place in places.items()]
+            # With a key, the command refuses several statements before it runs one.
+            words += words_of({"key": None if output else secrets.token_hex(16), **options})
+            with Progress(progress) as changes:
+                return self._command.json("sql", *words, "--", query, changes=changes)
+
         with cleaning_up(), ExitStack() as stack:
-            folder, words = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-")), []
+            folder, places = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-")), {}
             for number, (name, table) in enumerate(tables.items()):
                 if isinstance(table, Flow):
-                    table = self._saved(table, f"{folder}/{number}", stack, output)
-                words.append(f"--table={name}={input_of(table, Path(folder, f'{number}.parquet'))}")
-            yield words
+                    table = self._saved(table, f"{folder}/{number}", stack, kept)
+                places[name] = input_of(table, Path(folder, f"{number}.parquet"))
+            return queried(places, folder, run, options.get("parts_format") == "delta")
 
     def _saved(
         self,
@@ -251,6 +263,8 @@ class Cluster:
         self, inputs: Inputs, *, python: str | None = None, **options: Any
     ) -> Flow[dict[str, str]]:
         """Returns a flow over the rows of tables such as CSV files. Each row is a dict."""
+        if isinstance(inputs, Saved) and inputs.is_table:
+            options = {"format": inputs.format, **options}
         return self._flow(inputs, options, python, Plan(source="rows"))
 
     def table(
@@ -265,7 +279,7 @@ class Cluster:
             # CSV with one column looks like plain text.
             options = {"format": inputs.format.replace("txt", "text"), **options}
         if isinstance(inputs, (Saved, Table)):
-            inputs = inputs.place
+            inputs = place_of(inputs)
         if not isinstance(inputs, Result) and not hasattr(inputs, "columns"):
             return self._flow(inputs, options, python, plan)
         from vivat import arrow
@@ -287,6 +301,19 @@ class Cluster:
         types = tuple(dict.fromkeys(map(type, values)))
         plan = Plan(source="items", item_types=types)
         return Flow(self, (), {**options, "python": python}, plan, values)
+
+    def each(
+        self, inputs: Inputs | Flow[Any], function: Callable[..., Any], output: Name, **options: Any
+    ) -> Files:
+        """Calls `function(path, out)` for each file, and waits for the job.
+
+        `path` is a copy of the file, and `out` an empty folder whose files become results in
+        `output`. If `inputs` is a flow, the function gets each record instead of a path. A class is
+        made once for each process. `options` are those of flows, like `reuse` and `keep_going`.
+        """
+        if not isinstance(inputs, Flow):
+            inputs = self._flow(inputs, {}, None, Plan(source="paths"))
+        return run_each(inputs, function, os.fspath(output), options)
 
     def _flow(
         self, inputs: Inputs, options: Mapping[str, Any], python: str | None, plan: Plan
@@ -398,8 +425,11 @@ def _format(program: Path) -> str | None:
 
 
 def _names(inputs: Any) -> list[str]:
-    one = isinstance(inputs, (str, os.PathLike))
-    return [os.fspath(name) for name in ([inputs] if one else inputs)]
+    one = isinstance(inputs, (str, os.PathLike, Result))
+    return [
+        place_of(name) if isinstance(name, Result) else os.fspath(name)
+        for name in ([inputs] if one else inputs)
+    ]
 
 
 def connect(
@@ -429,3 +459,4 @@ write_sql = _default.write_sql
 table = _default.table
 blobs = _default.blobs
 items = _default.items
+each = _default.each

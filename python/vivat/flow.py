@@ -14,20 +14,24 @@ from functools import partial
 from operator import index, itemgetter
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any, Callable, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Generic, TypeVar, overload
 
-from vivat import batches, mapreduce, pieces, shuffles, sinks
+from vivat import batches, groups, mapreduce, pieces, shuffles, sinks
 from vivat import plan as planned
+from vivat.combining import Join, Staging, combined
 from vivat.command import cleaning_up, unknown_keyword
 from vivat.errors import Conflict, NotFound, UsageError, usage
 from vivat.idle_slots import remarking
+from vivat.item_files import with_versions, without_version
 from vivat.job_file import JobFile, slots_of
 from vivat.outputs import files_by_input
 from vivat.plan import Operation, Plan, Step
 from vivat.randomness import Capture
+from vivat.result_inputs import refuse_copies
 from vivat.saved import Saved, suffix_of
 from vivat.schemas import has_schema
-from vivat.uniting import unite
+from vivat.taking import taken
+from vivat.uniting import confirmed, unite
 from vivat.written import Table
 
 if TYPE_CHECKING:
@@ -68,10 +72,22 @@ class Flow(Generic[T]):
     _needs: Mapping[int, Mapping[str, Any]] = field(default_factory=dict)
     # What `top` compares, if it is given no function.
     _rank: Callable[[Any], Any] = _itself
+    # The flows of a union or a join, instead of inputs.
+    _sides: tuple[Flow[Any], ...] = ()
+    _join: Join | None = None
 
     def __repr__(self) -> str:
         over = ", ".join(self._inputs) or self._plan.source
+        if self._sides:
+            over = "a join" if self._join else "a union"
         return f"<vivat.Flow over {over}; collect(), top(10) or save(...) run it>"
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            needs_key = name in ("join", "map_groups", "group", "reduce")
+            advice = ': call key_by("column") or key_by(f) first' if needs_key else ""
+            raise AttributeError(f"'Flow' object has no attribute {name!r}{advice}")
 
     def map(self, function: Callable[[T], U]) -> Flow[U]:
         """Applies a function to each record."""
@@ -94,23 +110,28 @@ class Flow(Generic[T]):
         *,
         format: str | None = None,
         needs: Mapping[str, Any] | None = None,
+        floats: bool = False,
         **unknown: Any,
     ) -> Flow[Any]:
         """Applies a function to batches of up to `size` records.
 
         A class is made once for each process, and then called with each batch. `format` is `list`,
         `arrow`, `pandas` or `numpy`; the default is `arrow` for tables, else `list`. `needs` is
-        what each task reserves, like `{"gpu": 1}`.
+        what each task reserves, like `{"gpu": 1}`. With `floats`, typed batches have floats in
+        their columns of decimals.
         """
         for name in unknown:
-            raise unknown_keyword(name, ("size", "format", "needs"))
+            raise unknown_keyword(name, ("size", "format", "needs", "floats"))
         if format is not None and format not in batches.FORMATS:
             raise usage(f"format is one of {', '.join(batches.FORMATS)}, not {format!r}")
         if size is not None and index(size) < 1:
             raise usage(f"size is at least 1, not {size}")
         if isinstance(function, type) and "__call__" not in dir(function):
             raise TypeError(f"{function.__name__} needs a method __call__(self, batch)")
-        flow = self._with(batches.Batching(_called(function), size, format))
+        batching = batches.Batching(_called(function), size, format)
+        if floats:
+            batching.has_floats = True
+        flow = self._with(batching)
         if not needs:
             return flow
         segment = len(self._plan.steps)
@@ -123,8 +144,30 @@ class Flow(Generic[T]):
         """Counts equal records. Produces `(record, count)` pairs."""
         return self._shuffled(shuffles.Counting())
 
-    def key_by(self, function: Callable[[T], K]) -> KeyedFlow[K, T]:
-        """Gives each record a key. `reduce` and `group` then combine records by that key."""
+    def distinct(self) -> Flow[T]:
+        """Keeps the first of equal records, which may be dicts and lists. They lose their order."""
+        firsts = self.key_by(groups.as_key).reduce(groups.earlier).map(itemgetter(1))
+        return replace(firsts, _rank=self._rank)
+
+    def union(self, *others: Flow[U]) -> Flow[T | U]:
+        """Appends the records of other flows. Equal records stay."""
+        for other in others:
+            if not isinstance(other, Flow):
+                raise TypeError(f"union takes flows, like vivat.items(values), not {other!r:.100}")
+        return combined([self, *others])
+
+    @overload
+    def key_by(self, function: Callable[[T], K]) -> KeyedFlow[K, T]: ...
+
+    @overload
+    def key_by(self, function: str | Sequence[str]) -> KeyedFlow[Any, T]: ...
+
+    def key_by(self, function: Any) -> KeyedFlow[Any, T]:
+        """Gives each record a key: what a function returns, a column, or a list of columns."""
+        if isinstance(function, str):
+            function = partial(groups.column, function)
+        elif isinstance(function, (list, tuple)):
+            function = partial(groups.columns, tuple(function))
         return KeyedFlow(self, _called(function))
 
     def map_reduce(self, job: MapReduce | type[MapReduce]) -> Flow[Any]:
@@ -152,8 +195,8 @@ class Flow(Generic[T]):
         return self._values(sinks.Number(), options) or 0
 
     def take(self, number: int, **options: Any) -> list[T]:
-        """Runs the job and returns the first records."""
-        return self._values(sinks.First(_amount(number)), options)  # type: ignore[no-any-return]
+        """Returns the first records. Without a shuffle, it stops soon after it has them."""
+        return taken(self, _amount(number), options)
 
     def top(self, number: int, key: Callable[[T], Any] | None = None, **options: Any) -> list[T]:
         """Runs the job and returns the largest records, by `key`.
@@ -195,10 +238,14 @@ class Flow(Generic[T]):
             raise usage("text has no columns", 'add format="csv"')
         result = self._run(sinks.File(suffix, columns) if suffix else sinks.Text(), options, output)
         if not suffix:
+            result._check_name(output)
             return result
+        result = confirmed(result, partial(self._run, sinks.File(suffix, columns), options, output))
         unite(self._cluster, output, suffix, result.job, given)
         order = list(self._slices(given)) if given.get("reuse") else []
-        return Saved(self._cluster, output, suffix, result, order)
+        saved = Saved(self._cluster, output, suffix, result, order, columns or ())
+        saved._check_name(output)
+        return saved
 
     def _save_table(
         self,
@@ -213,6 +260,7 @@ class Flow(Generic[T]):
         if options.get("reuse"):
             raise usage("reuse=True needs a file for each input, and this table has others")
         table = {**table, "overwrite": options.pop("overwrite", False)}
+        table = {**table, "max_running": options.get("max_running")}
         with cleaning_up(), ExitStack() as stack:
             folder = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-"))
             flow = replace(self, _options=options)
@@ -242,14 +290,15 @@ class Flow(Generic[T]):
         The same `key` gives the same job: later, or in another process, `Cluster.job(key=...)`
         finds it. Reusing a key with different functions, inputs or options raises `Conflict`.
         """
-        new = self._job(sinks.Everything(), options)
-        fingerprint = None if key is None else _fingerprint(new)
+        fingerprint = None if key is None else _fingerprint(self, options)
         try:
             with ExitStack() as stack:
-                new, _ = self._divided(new, stack)
+                flow = Staging(stack, options).resolved(self)
+                refuse_copies(flow._inputs)
+                new, _ = flow._divided(flow._job(sinks.Everything(), {}), stack)
                 with new.written(keep=True, key=key, fingerprint=fingerprint) as file:
                     job = self._cluster.submit(file, key=key, **new.flags())
-                # The job still needs its pieces.
+                # The job still needs its pieces and sides.
                 stack.pop_all()
                 return job
         except Conflict as error:
@@ -272,7 +321,7 @@ class Flow(Generic[T]):
         plan, options = replace(self._plan, sink=sink), {**self._options, **options}
         if plan.source == "lines" and options.get("format") == "whole-file":
             plan = replace(plan, source="texts")
-        elif plan.source in ("blobs", "items") and options.keys() & {"format", "encoding"}:
+        elif plan.source in ("blobs", "paths", "items") and options.keys() & {"format", "encoding"}:
             raise usage(f"{plan.source} have neither a format nor an encoding")
         elif str(options.get("format")).startswith("fixed:"):
             raise usage("flows read no records of a fixed length", "vivat.blobs gives the bytes")
@@ -280,7 +329,13 @@ class Flow(Generic[T]):
         if self._local is not None:
             from vivat.local_values import encoded
 
-            data = encoded(self._slices(options), plan, capture)
+            slices = self._slices(options)
+            if plan.source == "items" and options.get("reuse"):
+                slices = with_versions(slices)
+            data = encoded(slices, plan, capture)
+            # With `keep_going`, a job would fail if all of its few inputs did.
+            if isinstance(sink, sinks.FirstOfChosen) and not options.get("keep_going"):
+                data = {name: data[name] for name in sink.chosen}
         return JobFile(self._cluster, plan, self._inputs, data, options, self._needs, capture)
 
     def _slices(self, options: Mapping[str, Any]) -> dict[str, Any]:
@@ -294,13 +349,23 @@ class Flow(Generic[T]):
     def _run(
         self, sink: sinks.Sink, options: Mapping[str, Any], output: str | None = None
     ) -> Result:
-        """Runs the job and waits for it."""
+        """Runs the jobs of the flow's sides and then its own, and waits for them."""
+        with cleaning_up(), ExitStack() as stack:
+            staging = Staging(stack, options, output)
+            result = staging.resolved(self, isinstance(sink, sinks.File))._run_job(sink, {}, output)
+        staging.add_to(result)
+        return result
+
+    def _run_job(
+        self, sink: sinks.Sink, options: Mapping[str, Any], output: str | None = None
+    ) -> Result:
+        """Runs a flow with one source, and waits for it."""
         counted: Mapping[str, int] = {}
         with cleaning_up(), ExitStack() as stack:
             job, unread = self._divided(self._job(sink, options), stack, output)
             stack.callback(lambda: job.capture.settle(counted))
             may_divide = job.reads_whole_files() and not isinstance(sink, pieces.Cutting)
-            watching = remarking(slots_of(job.workers) if may_divide else 0)
+            watching = remarking(job.usable_slots() if may_divide else 0)
             with job.written() as file, watching as watch:
                 flags = {"output": output, **job.flags()} if output else job.flags()
                 result = self._cluster._run(file, [], [], flags, job.variables(), watch)
@@ -308,7 +373,8 @@ class Flow(Generic[T]):
         if result.failures and self._plan.source == "items":
             slices = self._slices(job.options)
             for failure in result.failures:
-                failure["items"] = slices.get(os.path.basename(failure["input"]), [])
+                name = without_version(os.path.basename(failure["input"]))
+                failure["items"] = slices.get(name, [])
         result.failures[:0] = unread
         return result
 
@@ -318,7 +384,7 @@ class Flow(Generic[T]):
         """Cuts the input if the job asks for it. Returns the job and the failed files."""
         if not job.options.get("divide") or job.data:
             return job, []
-        if job.plan.source in ("blobs", "texts"):
+        if job.plan.source in ("blobs", "paths", "texts"):
             raise usage("divide=True shares the records of a file, and here a file is one record")
         if job.options.get("skip_bad_records"):
             # The job that cuts is one of `each`, which leaves out only whole files.
@@ -365,9 +431,13 @@ class Flow(Generic[T]):
         return replace(self, _plan=plan, _rank=itemgetter(1))
 
 
-def _fingerprint(job: JobFile) -> str:
-    from vivat.fingerprint import fingerprint
+def _fingerprint(flow: Flow[Any], options: Mapping[str, Any]) -> str:
+    from vivat.fingerprint import digest, fingerprint
 
+    if flow._sides:
+        sides = [_fingerprint(side, options) for side in flow._sides]
+        return fingerprint(flow._plan, (), {"sides": sides, "join": digest(flow._join)}, None)
+    job = flow._job(sinks.Everything(), options)
     data = [hashlib.sha256(it).hexdigest() for it in job.data.values()]
     options = {**job.options, "data": data or None}
     python = options.pop("python", None)
@@ -398,12 +468,12 @@ class KeyedFlow(Generic[K, T]):
     _key: Callable[[T], K]
 
     def __repr__(self) -> str:
-        return "<vivat.KeyedFlow; reduce(f), counts() and group() bring the records together>"
+        return "<vivat.KeyedFlow; reduce, counts, group, map_groups and join use the keys>"
 
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            needed = "call reduce(f), counts() or group() first"
+            needed = "call reduce(f), counts(), group(), map_groups(f) or join(other) first"
             raise AttributeError(f"records with keys have no {name!r}: {needed}")
 
     def reduce(self, function: Callable[[T, T], T]) -> Flow[tuple[K, T]]:
@@ -422,3 +492,23 @@ class KeyedFlow(Generic[K, T]):
         key = self._key
         pairs = self._flow.map(lambda record: (key(record), record))
         return pairs._shuffled(shuffles.Grouping(shuffles.together))
+
+    def map_groups(self, function: Callable[[Any], Any], *, floats: bool = False) -> Flow[Any]:
+        """Calls a function with the rows of each key, in input order, as a pandas data frame.
+
+        It returns a data frame, a list of records, one record such as a dict, or `None`. With
+        `floats`, the frame has floats for decimals.
+        """
+        return self.group().flat_map(partial(groups.mapped, _called(function), floats=floats))
+
+    def join(self, other: KeyedFlow[K, Any], how: str = "inner") -> Flow[tuple[K, tuple[T, Any]]]:
+        """Produces `(key, (record, other_record))` for all records with equal keys, in any order.
+
+        With `how="left"`, a record without a match stays, beside `None`. The join is fastest if
+        `other` is the smaller side.
+        """
+        if not isinstance(other, KeyedFlow):
+            raise TypeError(f'join takes a flow with keys, like flow.key_by("id"): {other!r:.100}')
+        if how not in ("inner", "left"):
+            raise usage(f'how is "inner" or "left", not {how!r}', "vivat.sql has the other joins")
+        return combined([self._flow, other._flow], Join(self._key, other._key, how == "left"))

@@ -36,11 +36,13 @@ _SMALL_BYTES = 4 << 20
 # Lets a task read several small files. It is an environment variable, because workers of earlier
 # releases refuse parameters that they do not know.
 _READS_FRAMES = "env.VIVAT_READS_FRAMES"
+# Lets the worker find the bad rows, before a function gets any.
+_READS_ROWS = "env.VIVAT_READS_ROWS"
 # Matches the environment variables that describe a task's input file. A function may read such a
 # variable only once, so a job that mentions one gets one file per task.
 _OF_FILE = re.compile(rb"map[._]input")
 # What `each` sends for the sources that `exec` cannot read.
-_SERVED = {"table": "batches", "blobs": "bytes", "items": "bytes", "step": "bytes"}
+_SERVED = {"table": "batches", **dict.fromkeys(("blobs", "paths", "items", "step"), "bytes")}
 # The options that go into the job file instead of becoming flags.
 _OWN_OPTIONS = ("divide", "models", "param", "python", "requirements", "side_file")
 # Names what else the commands of a job without a cluster may read.
@@ -80,9 +82,14 @@ class JobFile:
         """The live workers, or `None` without a cluster."""
         return self.cluster.live_workers()
 
+    def usable_slots(self) -> int:
+        """Returns how many tasks of this job can run at once."""
+        slots, limit = slots_of(self.workers), self.options.get("max_running")
+        return min(slots, limit) if isinstance(limit, int) else slots
+
     def reads_whole_files(self) -> bool:
         """Returns true if `divide=True` would let more tasks share the input."""
-        is_fixed = self.data or self.has_pieces or self.plan.source in ("blobs", "texts")
+        is_fixed = self.data or self.has_pieces or self.plan.source in ("blobs", "paths", "texts")
         return self._is_served(0) and not is_fixed and not (self.needs or "needs" in self.options)
 
     def variables(self) -> dict[str, str]:
@@ -129,7 +136,8 @@ class JobFile:
             shared.mkdir()
         parameters = self._parameters(fingerprint)
         settings = self._task_settings(key, shared, is_near, parameters.get("network") == "true")
-        packed, files = pack(self.plan, self.capture, settings), [shared / "job.zip"]
+        packed = pack(self.plan, self.capture, settings, parameters["env.PYTHONHASHSEED"])
+        files = [shared / "job.zip"]
         files[0].touch(0o600 if shared == directory else 0o644)
         files[0].write_bytes(packed)
         if self.options.get("requirements"):
@@ -234,6 +242,8 @@ class JobFile:
                 mapper = {"mapper": command("map", 0)}
                 if joins_files and self.plan.source != "texts":
                     mapper[_READS_FRAMES] = "1"
+                if self.options.get("skip_bad_records"):
+                    mapper[_READS_ROWS] = "1"
         if mapper:
             yield "exec", mapper
 
@@ -244,7 +254,9 @@ class JobFile:
         serves = "bytes" if segment or self.has_pieces else _SERVED.get(plan.source, "records")
         # Importing pyarrow takes as long as converting a million rows.
         is_warm = plan.is_warm(segment) or (not segment and plan.source == "table")
-        own = {"serves": serves, "warm": is_warm, "timeout": "10m"}
+        # No record moves while a function converts a film.
+        timeout = "24h" if plan.names_files(segment) else "10m"
+        own = {"serves": serves, "warm": is_warm, "timeout": timeout}
         if segment in self.needs:
             own["task.needs"] = word_of(self.needs[segment])
         # Such files are in another place each time.

@@ -24,6 +24,7 @@ from vivat import randomness
 from vivat.errors import UsageError
 from vivat.flow import Flow, KeyedFlow
 from vivat.plain import is_found, is_importable
+from vivat.plan import Carrying
 
 
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
@@ -42,15 +43,20 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         # The names and texts that the pickled functions mention.
         self.words: set[str] = set()
         self.has_generators = False
+        # Whether `hash` itself is among the values, as in `key_by(hash)`.
+        self.has_hash = False
         self._capture = capture
 
     def reducer_override(self, thing: Any) -> Any:
+        self.has_hash |= thing is hash
         if isinstance(thing, CodeType):
             self.note_imports(thing)
             # cloudpickle would forget the name of the file, which tracebacks need.
             return marshal.loads, (marshal.dumps(thing),)
         if isinstance(thing, ModuleType):
             self.modules.add(thing.__name__)
+        elif isinstance(thing, Carrying):
+            self.modules.update(thing.modules)
         elif isinstance(thing, (FunctionType, type, _Cached)) and thing.__module__:
             self.modules.add(thing.__module__)
         if isinstance(thing, type) and thing.__module__ == "__main__":

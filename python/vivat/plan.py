@@ -10,7 +10,7 @@ from typing import Any, Callable
 from vivat.batches import Batches, Batching
 from vivat.heartbeat import counted
 from vivat.shuffles import Shuffle
-from vivat.sinks import Sink
+from vivat.sinks import File, Sink
 
 # Nothing changes these objects. They are not frozen, because each task would take longer to start.
 
@@ -66,6 +66,17 @@ class Flattening:
 
 
 @dataclass(eq=False, repr=False)
+class Carrying:
+    """Changes no record. It sends along the classes and modules that staged records refer to."""
+
+    classes: list[type]
+    modules: list[str]
+
+    def __call__(self, records: Iterable[Any]) -> Iterable[Any]:
+        return records
+
+
+@dataclass(eq=False, repr=False)
 class Step:
     """A shuffle, and the operations on its output."""
 
@@ -82,7 +93,7 @@ class Plan:
     operations: tuple[Operation, ...] = ()
     steps: tuple[Step, ...] = ()
     sink: Sink | None = None
-    # What the records of the input are: lines, texts, rows, table, blobs, items, or step for
+    # What the records of the input are: lines, texts, rows, table, blobs, paths, items, or step for
     # those that another task has written.
     source: str = "lines"
     # The classes of the items. Naming them here sends their modules along.
@@ -96,6 +107,10 @@ class Plan:
     def segment(self, number: int) -> tuple[Operation, ...]:
         """Returns the operations that have this many shuffles before them."""
         return self.steps[number - 1].operations if number else self.operations
+
+    def names_files(self, number: int) -> bool:
+        """Returns true if a segment's results are files that a function has written."""
+        return number == len(self.steps) and isinstance(self.sink, File) and not self.sink.suffix
 
     def is_warm(self, number: int) -> bool:
         """Returns true if a segment has a class that should be made once for each process."""

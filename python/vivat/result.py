@@ -37,6 +37,9 @@ class Result:
     `job` describes the job, as `vivat job show -o json` prints it.
     """
 
+    # Where a later job can read the result, if it was saved.
+    place = ""
+
     def __init__(
         self,
         source: Source,
@@ -92,6 +95,13 @@ class Result:
         """Writes one file, which appears whole or not at all. Its suffix chooses the format."""
         one_file.save(Path(path), self._format(), self._bytes())
 
+    def _check_name(self, output: str) -> None:
+        """Warns if a flow has saved JSON as `.tsv`. That is the text of dicts and lists."""
+        is_local_text = self._format() in ("text", "jsonl") and "://" not in output
+        if is_local_text and one_file.promised(Path(output))[0] == "tsv":
+            with self._source() as lines:
+                one_file.warn_of_json(Path(output), next(iter(lines), b""))
+
     def _format(self) -> str:
         return "csv" if self.is_table else "text"
 
@@ -99,8 +109,13 @@ class Result:
         with self._source() as lines:
             yield from lines
 
-    def pandas(self, columns: Sequence[str] | None = None) -> pandas.DataFrame:
-        """Returns a pandas data frame. `columns` names the fields of lines without a header."""
+    def pandas(
+        self, columns: Sequence[str] | None = None, *, floats: bool = False
+    ) -> pandas.DataFrame:
+        """Returns a pandas data frame. `columns` names the fields of lines without a header.
+
+        With `floats`, columns of decimals have floats instead of `Decimal` objects.
+        """
         return frames.to_pandas(self._readable(), self.is_table, columns)
 
     def polars(self, columns: Sequence[str] | None = None) -> polars.DataFrame:

@@ -13,6 +13,7 @@ from tempfile import TemporaryDirectory
 from typing import IO, TYPE_CHECKING, Any
 
 from vivat.errors import usage
+from vivat.item_files import without_version
 from vivat.outputs import files_of
 from vivat.result import Result
 from vivat.tables import rows_of
@@ -56,8 +57,15 @@ class Saved(Result):
     """The files of a result, in the order of their names or items. `place` is where they are."""
 
     def __init__(
-        self, cluster: Cluster, place: str, suffix: str, run: Result, order: Sequence[str] = ()
+        self,
+        cluster: Cluster,
+        place: str,
+        suffix: str,
+        run: Result,
+        order: Sequence[str] = (),
+        columns: Sequence[str] = (),
     ):
+        self._columns = columns
         self._ranks = {name + suffix: rank for rank, name in enumerate(order)}
         self.format = suffix.split(".")[1]
         super().__init__(lambda: nullcontext(self._lines()), self.format != "txt", run.job)
@@ -72,7 +80,8 @@ class Saved(Result):
                 folder = f"{spare}/result"
                 self._cluster.fetch(self.place, folder)
             files = files_of(Path(folder), f"**/*{self._suffix}")
-            for path in sorted(files, key=lambda path: self._ranks.get(path.name, 0)):
+            files.sort(key=lambda path: self._ranks.get(without_version(path.name), 0))
+            for path in files:
                 with open(path, "rb") as file:
                     yield decompressed(file, self._suffix).read()
 
@@ -129,9 +138,14 @@ class Saved(Result):
             return self._cluster.sql("select * from saved", saved=self).arrow()
         return super().arrow(columns)
 
-    def pandas(self, columns: Sequence[str] | None = None) -> pandas.DataFrame:
+    def pandas(
+        self, columns: Sequence[str] | None = None, *, floats: bool = False
+    ) -> pandas.DataFrame:
         """Returns a pandas data frame."""
-        return self.arrow(columns).to_pandas()
+        from vivat.arrow import with_floats
+
+        table = self.arrow(columns)
+        return (with_floats(table) if floats else table).to_pandas()
 
     def polars(self, columns: Sequence[str] | None = None) -> polars.DataFrame:
         """Returns a Polars data frame."""

@@ -42,9 +42,22 @@ def noted_header(lines: Iterator[bytes]) -> Iterator[bytes]:
     note_schema(header[0] if header else None)
 
 
+def noted_lines(lines: Iterator[bytes]) -> Iterator[bytes]:
+    """Yields JSON lines, and counts their file. All files with records count as one schema."""
+    first = list(islice(lines, 1))
+    yield from first
+    yield from lines
+    note_schema(b"" if first else None)
+
+
 def has_schema(job: Mapping[str, Any]) -> bool:
     """Returns true if the job's details prove that some file has columns."""
     return bool(job.get(_KIND, {}).get("files"))
+
+
+def is_unconfirmed(job: Mapping[str, Any]) -> bool:
+    """Returns true if the job has kept files that were converted to fit an input that ran again."""
+    return bool(job.get(_KIND, {}).get("unconfirmed"))
 
 
 def is_uniform(job: Mapping[str, Any]) -> bool:

@@ -10,10 +10,12 @@ from typing import Any, Callable, Protocol
 from vivat import codec, texts
 from vivat.batches import Batches, lists
 from vivat.heartbeat import counted
-from vivat.schemas import noted_header
+from vivat.schemas import noted_header, noted_lines
 
 # Records on one line of a result.
 _BATCH = 1000
+# What `FirstOfChosen` calls the input of the first map task.
+FIRST_SPLIT = "split 0"
 
 
 class Sink(Protocol):
@@ -65,14 +67,15 @@ class File(Everything):
 
             if isinstance(records, Batches) and not columns:
                 return arrow.parquet_file(records.batches)
-            return arrow.parquet_file(
-                arrow.from_records(it, columns) for it in lists(records, _BATCH)
-            )
+            rows = lists(texts.plain_rows(records, columns), _BATCH)
+            return arrow.parquet_file(map(arrow.from_rows, rows))
         if format == "csv":
             return noted_header(texts.csv_lines(records, columns))
         if columns:
             records = (texts.as_row(record, columns) for record in records)
-        return texts.json_lines(records, is_typed) if format == "jsonl" else Text().add(records)
+        if format == "jsonl":
+            return noted_lines(texts.json_lines(records, is_typed))
+        return Text().add(records)
 
 
 class Number(Everything):
@@ -106,6 +109,18 @@ class First:
 
     def finish(self) -> Iterable[bytes]:
         return ()
+
+
+class FirstOfChosen(Everything):
+    """Keeps the first records of some inputs, and only the names of the others."""
+
+    def __init__(self, number: int, chosen: Iterable[str]):
+        self._number = number
+        self.chosen = set(chosen)
+
+    def listed(self, name: str, records: Iterable[Any]) -> Iterator[bytes]:
+        """Returns the lines for one input."""
+        return self.add([(name, list(islice(records, self._number)))])
 
 
 class Largest(Everything):

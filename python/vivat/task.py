@@ -5,17 +5,20 @@ from __future__ import annotations
 import copy
 import itertools
 import os
+import re
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
+from inspect import isgeneratorfunction
 from operator import itemgetter
 from typing import IO, Any
 
 from vivat import codec, randomness
-from vivat.batches import Batching
+from vivat.batches import Batches, Batching
 from vivat.heartbeat import counted
-from vivat.plan import Plan, applied
-from vivat.shuffles import Grouping, Shuffle
-from vivat.sinks import Between
+from vivat.plan import Flattening, Plan, applied
+from vivat.record_remarks import watched
+from vivat.shuffles import Counting, Grouping, Shuffle
+from vivat.sinks import Between, File, FirstOfChosen, Number, Text
 from vivat.sources import records_of
 from vivat.tracebacks import Reading
 
@@ -24,6 +27,8 @@ _HELD_MAX = 500_000
 _ADDED = 50_000
 _GROUP_BYTES_MAX = 4 << 20
 _PARTITION = "mapreduce_task_partition"
+# The part of a staged input's name that is new in each run.
+_STAGED = re.compile(r".*/side-[0-9a-f]{16}")
 
 
 class Task:
@@ -34,6 +39,7 @@ class Task:
         self._reading = reading
         self._source = source
         self._name = name
+        self._known_as = f"split {os.environ.get(_PARTITION)}"
 
     def map(self, segment: int) -> Iterable[bytes]:
         """Runs the first segment over a split of the job's input."""
@@ -42,11 +48,12 @@ class Task:
 
     def serve(self, segment: int, known_as: str) -> Iterable[bytes]:
         """Runs a segment over a file of the job's input, or over what `merge` has written."""
+        self._known_as = known_as
         for operation in self._plan.segment(segment):
-            if isinstance(operation, Batching):
+            if isinstance(operation, Batching) and self._is_chosen():
                 operation.prepare()
         if not segment:
-            randomness.begin(known_as)
+            randomness.begin(_STAGED.sub("", known_as))
             return self._run(segment, self._records(self._plan.source, self._source))
         # Such parts have no names, but no two have the same keys.
         first = self._source.readline()
@@ -62,6 +69,10 @@ class Task:
         """Like `reduce`, but leaves that segment to another step."""
         return Between().add(self._merged(step))
 
+    def _is_chosen(self) -> bool:
+        sink = self._plan.sink
+        return not isinstance(sink, FirstOfChosen) or self._known_as in sink.chosen
+
     def _records(self, kind: str, source: Any) -> Iterable[Any]:
         return records_of(kind, source, self._name, self._reading)
 
@@ -73,13 +84,27 @@ class Task:
         return this.around(merged) if this.around else merged
 
     def _run(self, segment: int, records: Iterable[Any]) -> Iterator[bytes]:
-        records = applied(self._plan.segment(segment), records)
+        records = applied(self._plan.segment(segment), records) if self._is_chosen() else ()
+        if type(records) is not Batches and self._holds_yielded_records(segment):
+            records = watched(records)
         if segment < len(self._plan.steps):
             yield from self._shuffled(iter(records), _unused(self._plan.steps[segment].shuffle))
+        elif isinstance(self._plan.sink, FirstOfChosen):
+            yield from self._plan.sink.listed(self._known_as, records)
         else:
             sink = _unused(self._plan.sink)
             yield from sink.add(records)
             yield from sink.finish()
+
+    def _holds_yielded_records(self, segment: int) -> bool:
+        """Returns true if a generator goes on before its records are written."""
+        plan = self._plan
+        taker = plan.steps[segment].shuffle if segment < len(plan.steps) else plan.sink
+        return not isinstance(taker, (Counting, File, Number, Text)) and any(
+            isinstance(operation, (Flattening, Batching))
+            and isgeneratorfunction(operation.function)
+            for operation in plan.segment(segment)
+        )
 
     def _shuffled(self, records: Iterator[Any], shuffle: Shuffle) -> Iterator[bytes]:
         lines = _lines_of_group if isinstance(shuffle, Grouping) else codec.pair_line

@@ -28,6 +28,8 @@ _CALLERS = (
     "task.py",
     "batches.py",
     "mapreduce.py",
+    "groups.py",
+    "joining.py",
 )
 
 

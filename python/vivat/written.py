@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from vivat.errors import UsageError
 from vivat.frames import has_labels
 from vivat.result import Result
-from vivat.saved import Saved
+from vivat.result_inputs import place_of
 
 if TYPE_CHECKING:
     import pandas
@@ -33,7 +33,9 @@ class JsonLines(Result):
         """Returns the rows as dicts by column."""
         return [json.loads(line) for line in self.lines()]
 
-    def pandas(self, columns: Sequence[str] | None = None) -> pandas.DataFrame:
+    def pandas(
+        self, columns: Sequence[str] | None = None, *, floats: bool = False
+    ) -> pandas.DataFrame:
         """Returns a pandas data frame."""
         import pandas
 
@@ -62,10 +64,16 @@ class Parquet(Result):
         """Returns the rows as dicts by column. pyarrow must be installed."""
         return self.arrow().to_pylist()  # type: ignore[no-any-return]
 
-    def pandas(self, columns: Sequence[str] | None = None) -> pandas.DataFrame:
+    def pandas(
+        self, columns: Sequence[str] | None = None, *, floats: bool = False
+    ) -> pandas.DataFrame:
         """Returns a pandas data frame."""
         import pandas
 
+        if floats:
+            from vivat.arrow import with_floats
+
+            return with_floats(self.arrow()).to_pandas()
         return pandas.read_parquet(self._file())
 
     def polars(self, columns: Sequence[str] | None = None) -> polars.DataFrame:
@@ -99,8 +107,8 @@ def input_of(table: Any, spare: Path) -> str:
     """Returns a table as the name of an input. A data frame is first written to `spare`."""
     if isinstance(table, (str, os.PathLike)):
         return str(os.fspath(table))
-    if isinstance(table, (Saved, Table)):
-        return table.place
+    if isinstance(table, Result):
+        return place_of(table)
     if hasattr(table, "write_parquet"):
         table.write_parquet(spare)
     elif hasattr(table, "to_parquet"):
@@ -110,12 +118,11 @@ def input_of(table: Any, spare: Path) -> str:
             names = table.head(0).reset_index().columns[: table.index.nlevels]
             table = table.rename_axis(list(names))
         table.to_parquet(spare, index=is_labelled)
-    elif isinstance(table, Parquet) or hasattr(table, "__arrow_c_stream__"):
+    elif hasattr(table, "__arrow_c_stream__"):
         import pyarrow
         from pyarrow import parquet
 
-        arrow = table.arrow() if isinstance(table, Parquet) else pyarrow.table(table)
-        parquet.write_table(arrow, spare)
+        parquet.write_table(pyarrow.table(table), spare)
     else:
         raise UsageError(
             f"a table cannot be a {type(table).__name__}",

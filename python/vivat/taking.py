@@ -1,0 +1,101 @@
+"""`take`: calls the functions of a flow on few more records than it returns.
+
+Tasks know nothing of each other, so each would make as many records as are wanted. Instead, a job
+runs only some of its inputs, and lists the others. Further jobs run more, until there is enough.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import ExitStack
+from dataclasses import replace
+from itertools import groupby
+from operator import itemgetter
+from typing import TYPE_CHECKING, Any
+
+from vivat import sinks
+from vivat.batches import Batching
+from vivat.combining import Staging, continued
+from vivat.command import cleaning_up
+
+if TYPE_CHECKING:
+    from vivat.flow import Flow
+
+# While nothing is found, a job runs this many inputs for each that has run: a thousand take six.
+_GROWTH = 3
+
+
+def taken(flow: Flow[Any], number: int, options: Mapping[str, Any]) -> list[Any]:
+    """Returns the first records of a flow."""
+    if flow._sides and not flow._join and not flow._plan.steps:
+        records: list[Any] = []
+        for side in flow._sides:
+            if len(records) < number:
+                # The records of a union are never typed batches.
+                whole = continued(side._with(iter), flow)
+                records += taken(whole, number - len(records), options)
+        return records
+
+    with cleaning_up(), ExitStack() as stack:
+        flow = Staging(stack, options).resolved(flow)
+        # A key names one job.
+        if flow._plan.steps or not flow._plan.operations or flow._options.get("key") or not number:
+            return _from_all_inputs(flow, number)
+        return _from_first_inputs(_lazy(flow), number)
+
+
+def _from_all_inputs(flow: Flow[Any], number: int) -> list[Any]:
+    return list(flow._run_job(sinks.First(number), {}).values())
+
+
+def _lazy(flow: Flow[Any]) -> Flow[Any]:
+    """Returns a flow that neither cuts all files first, nor filters whole batches of a table."""
+    plan = flow._plan
+    if not any(isinstance(operation, Batching) for operation in plan.operations):
+        plan = replace(plan, operations=(iter, *plan.operations))
+    return replace(flow, _plan=plan, _options={**flow._options, "divide": False})
+
+
+def _from_first_inputs(flow: Flow[Any], number: int) -> list[Any]:
+    records: list[Any] = []
+    done = 0
+    names = list(flow._slices(flow._options))
+    if not names:
+        # Only a job knows the inputs. It also runs the first, if we can tell that one's name.
+        listed = _run(flow, number, [sinks.FIRST_SPLIT, flow._inputs[0]])
+        names = [name for name, _ in listed]
+        if listed and listed[0][1] is not None:
+            records, done = listed[0][1], 1
+
+    while len(records) < number and done < len(names):
+        missing = number - len(records)
+        chosen = names[done : done + _input_count(flow, done, len(records), missing)]
+        made = dict(_run(flow, missing, chosen))
+        if flow._inputs and made.keys() != set(names) and not flow._options.get("keep_going"):
+            # The input has changed between the jobs, or was split in another way.
+            return _from_all_inputs(flow, number)
+        records += [record for name in chosen for record in made.get(name) or ()]
+        done += len(chosen)
+    return records[:number]
+
+
+def _input_count(flow: Flow[Any], done: int, found: int, missing: int) -> int:
+    """Returns how many inputs the next job runs, when `done` inputs have given `found` records."""
+    if found:
+        # Without the lower bound, a long run of inputs without records could take a job for each.
+        return max(done // 2, -(-missing * done // found))
+    if done:
+        return done * _GROWTH
+    if slices := flow._slices(flow._options):
+        return -(-missing // max(1, *map(len, slices.values())))
+    return missing if flow._plan.source == "blobs" else 1
+
+
+def _run(flow: Flow[Any], number: int, chosen: list[str]) -> list[tuple[str, list[Any] | None]]:
+    """Returns the inputs in their order, each with its first records if it was chosen."""
+    listed = flow._run_job(sinks.FirstOfChosen(number, chosen), {}).values()
+    names = set(chosen)
+    return [
+        (name, [record for _, records in group for record in records] if name in names else None)
+        for name, group in groupby(listed, itemgetter(0))
+    ]
