@@ -89,7 +89,8 @@ class JobFile:
 
     def reads_whole_files(self) -> bool:
         """Returns true if `divide=True` would let more tasks share the input."""
-        is_fixed = self.data or self.has_pieces or self.plan.source in ("blobs", "paths", "texts")
+        is_indivisible = self.plan.source in ("blobs", "paths", "texts", "step")
+        is_fixed = self.data or self.has_pieces or is_indivisible
         return self._is_served(0) and not is_fixed and not (self.needs or "needs" in self.options)
 
     def variables(self) -> dict[str, str]:
