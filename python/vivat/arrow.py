@@ -13,12 +13,12 @@ import pyarrow
 from vivat.frames import has_labels
 from vivat.heartbeat import counted
 from vivat.schemas import note_schema
-from vivat.texts import as_row, plain
+from vivat.texts import is_null_type, names_of, plain, plain_rows
 
 _GROUP_BYTES = 32 << 20
 _PIECE_BYTES = 1 << 20
 _SAMPLE_ROWS = 20_000
-_ADVICE = 'give each column one type and each row the same keys, or use format="jsonl"'
+_ADVICE = 'give each column one type and its dicts the same keys, or use format="jsonl"'
 _VERSION_MIN = 14
 
 if int(pyarrow.__version__.partition(".")[0]) < _VERSION_MIN:
@@ -65,6 +65,16 @@ def converted(batch: pyarrow.RecordBatch, format: str) -> Any:
     if format == "numpy":
         return dict(zip(batch.schema.names, map(_in_numpy, batch.columns)))
     return batch
+
+
+def with_floats(table: Any) -> Any:
+    """Returns a table or batch with floats in its columns of decimals."""
+    # Arrow's direct cast does not always give the nearest float.
+    columns = [
+        column.cast("string").cast("float64") if pyarrow.types.is_decimal(column.type) else column
+        for column in table.columns
+    ]
+    return type(table).from_arrays(columns, table.schema.names)
 
 
 def _in_numpy(column: pyarrow.Array) -> Any:
@@ -163,7 +173,8 @@ def _column(name: str, values: Any) -> Any:
     if isinstance(values, list):
         kinds = set(map(type, values)) - {type(None)}
         # Arrow would add keys to dicts, cut times to dates, and turn texts into bytes.
-        if dict in kinds or (len(kinds) > 1 and not kinds <= {int, float}):
+        is_mixed = len(kinds) > 1 and not kinds <= {int, float}
+        if dict in kinds or is_mixed or any(map(is_null_type, kinds)):
             return _exact(name, plain(values), None)
     return _array(values)
 
@@ -178,15 +189,17 @@ def _array(values: Any) -> Any:
 
 def from_records(records: Sequence[Any], columns: Sequence[str] | None) -> pyarrow.RecordBatch:
     """Returns records as a batch from which they can be read back equal."""
-    rows = [plain(as_row(record, columns)) for record in records]
-    for row in rows:
-        if not row or row.keys() != rows[0].keys():
-            raise ValueError(
-                f"rows have the keys {list(rows[0])} and {list(row)}: name all in columns=, "
-                'or use format="jsonl"'
-            )
-    arrays = [_exact(name, [row[name] for row in rows], None) for name in rows[0]]
-    return pyarrow.RecordBatch.from_arrays(arrays, list(rows[0]))
+    return from_rows(list(plain_rows(records, columns)))
+
+
+def from_rows(rows: Sequence[dict[str, Any]]) -> pyarrow.RecordBatch:
+    """Returns plain rows as a batch. A key that a row lacks is null."""
+    names = names_of(rows)
+    if not names:
+        # This keeps the number of rows, for the columns of other batches.
+        return pyarrow.RecordBatch.from_struct_array(pyarrow.array(rows, pyarrow.struct([])))
+    arrays = [_exact(name, [row.get(name) for row in rows], None) for name in names]
+    return pyarrow.RecordBatch.from_arrays(arrays, names)
 
 
 def _exact(name: str, values: list[Any], type: pyarrow.DataType | None) -> pyarrow.Array:
@@ -211,14 +224,7 @@ def _is_same(given: Any, found: Any) -> bool:
 
 
 def _common(schemas: Sequence[pyarrow.Schema]) -> pyarrow.Schema:
-    if all(schema == schemas[0] for schema in schemas):
-        return schemas[0]
-    if any(set(schema.names) != set(schemas[0].names) for schema in schemas):
-        raise ValueError(f"not all rows have the columns {schemas[0].names}: {_ADVICE}")
-    try:
-        return pyarrow.unify_schemas(schemas, promote_options="permissive")
-    except pyarrow.ArrowException as error:
-        raise ValueError(f"{error}: {_ADVICE}") from None
+    return schemas[0] if all(schema == schemas[0] for schema in schemas) else united(schemas)
 
 
 def _widened(batch: pyarrow.RecordBatch, schema: pyarrow.Schema) -> pyarrow.RecordBatch:
@@ -236,7 +242,7 @@ def _widened(batch: pyarrow.RecordBatch, schema: pyarrow.Schema) -> pyarrow.Reco
 
 
 def united(found: Sequence[pyarrow.Schema]) -> pyarrow.Schema:
-    """Returns the schema that holds the rows of several files."""
+    """Returns the schema that holds the rows of several files or batches."""
     try:
         schema = pyarrow.unify_schemas(found, promote_options="permissive")
     except pyarrow.ArrowException as error:
@@ -297,6 +303,8 @@ def parquet_file(batches: Iterable[pyarrow.RecordBatch]) -> Iterator[bytes]:
         writer: Any = None
         for group in _row_groups(batches):
             schema = _common([writer.schema, group.schema]) if writer else group.schema
+            if group.num_rows and not schema.names:
+                raise ValueError('no row has a key: name them in columns=, or use format="jsonl"')
             if writer is None or schema != writer.schema:
                 earlier: Iterable[pyarrow.RecordBatch] = ()
                 if writer:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Callable
 
 from vivat import randomness
 from vivat.heartbeat import counted
+from vivat.texts import plain_rows
 
 if TYPE_CHECKING:
     from pyarrow import RecordBatch
@@ -41,6 +42,9 @@ class Batches:
 class Batching:
     """Applies a function, or one instance of a class, to batches of records."""
 
+    # Whether typed batches have floats for decimals.
+    has_floats = False
+
     def __init__(self, function: Callable[..., Any], size: int | None, format: str | None):
         self.function = function
         self.size = size
@@ -65,7 +69,9 @@ class Batching:
         if first and _is_table(first[0]):
             from vivat.arrow import batches_of
 
-            tables = (it if _is_table(it) else list(it) for it in chain(first, made))
+            tables = (
+                it if _is_table(it) else list(plain_rows(it, None)) for it in chain(first, made)
+            )
             return Batches(it for table in tables for it in batches_of(table))
         return chain.from_iterable(map(_records_of, chain(first, made)))
 
@@ -77,7 +83,9 @@ class Batching:
         if isinstance(records, Batches):
             batches = arrow.resized(records.batches, self.size)
         else:
-            batches = (arrow.from_records(it, None) for it in lists(records, self.size or SIZE))
+            batches = map(arrow.from_rows, lists(plain_rows(records, None), self.size or SIZE))
+        if self.has_floats:
+            batches = map(arrow.with_floats, batches)
         return (arrow.converted(batch, format) for batch in batches)
 
 

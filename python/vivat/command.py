@@ -19,7 +19,9 @@ from pathlib import Path
 from threading import Thread, current_thread, main_thread
 from typing import IO, Any, Callable
 
+from vivat.echo import Echo
 from vivat.errors import InputsFailed, NotFound, Remark, UsageError, VivatError, error_of, usage
+from vivat.record_remarks import warn_of_records
 
 # How long a command may clean up after an interrupt.
 _CLEANING_SECONDS = 10
@@ -84,13 +86,15 @@ class Command:
 
     def _finish(self, form: str, words: Sequence[str], changes: Changes | None = None) -> bytes:
         printed: list[bytes] = []
-        said = ""
+        said, echo = "", Echo()
         with self._started(form, words) as process:
             assert process.stdout is not None and process.stderr is not None
             reader = _reader(process.stdout, printed)
             # Read updates on this thread: a notebook only shows output from the cell's thread.
             for line in process.stderr:
-                if not line.startswith(b'{"at"'):
+                if line.startswith(b'{"log"'):
+                    echo.show(json.loads(line)["log"])
+                elif not line.startswith(b'{"at"'):
                     said += line.decode(errors="replace")
                 elif changes is not None:
                     changes(json.loads(line))
@@ -99,6 +103,7 @@ class Command:
         job = _job(b"".join(printed)) if changes is not None else None
         for remark in (job or {}).get("remarks", ()):
             warnings.warn(Remark(remark["text"], remark["kind"]), stacklevel=user_depth())
+        warn_of_records(job or {}, user_depth())
         if process.returncode:
             error = _error(process.returncode, said, b"".join(printed))
             if process.returncode != _INPUTS_FAILED or error.code == "all-inputs-failed":

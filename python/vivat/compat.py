@@ -1,6 +1,7 @@
 """How tasks report details. They run on workers of any release, and older ones know only counters.
 
-A worker of this release turns these counters into details at once.
+A worker of this release turns these counters into details at once. Those of `remarks` stay
+counters, because only the script reads them.
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ COUNTERS = {
     ("generators", "numpy"): ("random", "numpy.random"),
     ("generators", "torch"): ("random", "torch"),
     ("generators", "others"): ("random", "generators"),
+    ("remarks", "tab-in-field"): ("records", "with a tab in a field"),
+    ("remarks", "changed-record"): ("records", "changed after their yield"),
 }
 _RESERVED = frozenset(COUNTERS.values())
 

@@ -28,6 +28,7 @@ from typing import Any
 import cloudpickle
 
 import vivat
+from vivat.code_remarks import warn_of_edits, warn_of_hash
 from vivat.command import user_depth
 from vivat.module_source import parsed
 from vivat.module_state import Variable, variables
@@ -58,7 +59,10 @@ _TIME = (1980, 1, 1, 0, 0, 0)
 
 
 def pack(
-    plan: Plan, capture: Capture | None = None, settings: Mapping[str, Any] | None = None
+    plan: Plan,
+    capture: Capture | None = None,
+    settings: Mapping[str, Any] | None = None,
+    hash_seed: str = "0",
 ) -> bytes:
     """Returns the file: a zip archive with a main program. `settings` are for that program."""
     out, capture = io.BytesIO(), capture or Capture()
@@ -73,7 +77,10 @@ def pack(
         plan = replace(plan, sources=pickler.sources, definitions=pickler.definitions)
         Pickler(out, capture).dump(plan)
     own, attempts = _own_parts(pickler, capture)
-    state: dict[str, dict[str, Any]] = {module: {} for module in _texts(own)}
+    texts = _texts(own)
+    warn_of_edits(texts)
+    warn_of_hash(pickler, texts, hash_seed)
+    state: dict[str, dict[str, Any]] = {module: {} for module in texts}
     for attempt in attempts:
         module, name = attempt.variable.module, attempt.variable.name
         if isinstance(attempt, _Pickled):

@@ -22,6 +22,14 @@ class NextFile(bytes):
     """Begins another result of an input. Its bytes replace the last suffix of the usual name."""
 
 
+class NamedFile(bytes):
+    """Begins a result that a function has named. Its bytes are that name."""
+
+
+class FileMode(bytes):
+    """The permissions of the result that has just begun: four bytes, little-endian."""
+
+
 class _Input(io.RawIOBase):
     """The data of one input."""
 
@@ -45,14 +53,19 @@ def serve(
     out: IO[bytes],
     run: Callable[[IO[bytes], str], Iterable[bytes]],
     tell: Callable[[BaseException], None],
+    names_files: bool = False,
 ) -> None:
-    """Calls `run` with each input and its name, and `tell` with what that raises."""
+    """Calls `run` with each input and its name, and `tell` with what that raises.
+
+    With `names_files`, an input has only the results that begin with a `NamedFile`.
+    """
+    send = _send_files if names_files else _send_result
     spare = bytearray(_PIECE_BYTES)
     while head := source.read(_HEAD.size):
         names = json.loads(source.read(_HEAD.unpack(head)[1]))
         data, end = _Input(source), (b"K", b"")
         try:
-            _send_result(out, names["result"], run(io.BufferedReader(data), names["input"]))
+            send(out, names["result"], run(io.BufferedReader(data), names["input"]))
         except Exception as error:
             # The process stays, with the model that it has loaded.
             tell(error)
@@ -63,6 +76,18 @@ def serve(
         counters.report()
         _send(out, *end)
         out.flush()
+
+
+def _send_files(out: IO[bytes], usual_name: str, pieces: Iterable[bytes]) -> None:
+    """Sends named results. Only workers of 0.4.0 have a usual name, and they know no modes."""
+    if usual_name.endswith((".gz", ".zst")):
+        # Such a worker would compress all results into one file.
+        raise ValueError("a worker of release 0.4.0 cannot take this name: upgrade the worker")
+    for piece in pieces:
+        if not isinstance(piece, FileMode):
+            _send(out, b"F" if isinstance(piece, NamedFile) else b"D", piece)
+        elif not usual_name:
+            _send(out, b"M", piece)
 
 
 def _send_result(out: IO[bytes], name: str, pieces: Iterable[bytes]) -> None:

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from typing import IO, Any, Callable
 
-from vivat import codec, randomness
+from vivat import codec, randomness, reports
 from vivat.batches import Batches
 from vivat.tracebacks import Reading
 
@@ -36,8 +36,14 @@ def records_of(kind: str, source: IO[bytes], name: str, reading: Reading) -> Ite
         batches = [[source.read().decode("utf-8-sig", "surrogateescape")]]
     elif kind == "blobs":
         batches = [[(name, source.read())]]
+    elif kind == "paths":
+        from vivat.folders import copied
+
+        batches = copied(source, name)
     elif kind == "items":
-        batches = [pickle.loads(source.read())]
+        items = pickle.loads(source.read())
+        reports.name_items(items, name)
+        batches = [items]
     elif kind == "step":
         batches = map(codec.unpacked, codec.unfolded(source))
     else:
@@ -55,6 +61,8 @@ def _pieces_of_files(source: IO[bytes]) -> Iterator[bytes]:
     while variables := source.readline():
         # Earlier records are done, so the environment can now describe the next file.
         os.environ.update(json.loads(variables))
+        if name := os.environ.get("mapreduce_map_input_file"):  # noqa: SIM112
+            reports.name_input(name)
         randomness.begin_split()
         yield from _pieces(lambda _: source.read(int(source.readline())))
 
@@ -95,5 +103,8 @@ def _rows(source: IO[bytes]) -> Iterator[list[dict[str, str]]]:
 
 def _row(names: Sequence[str], row: list[str]) -> dict[str, str]:
     if len(row) > len(names):
+        # As in the built-in programs, further fields may be empty.
+        if not any(row[len(names) :]):
+            return dict(zip(names, row))
         raise ValueError(f"a row has {len(row)} fields, and the table {len(names)} columns: {row}")
     return dict(itertools.zip_longest(names, row, fillvalue=""))

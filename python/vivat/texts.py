@@ -5,9 +5,15 @@ from __future__ import annotations
 import io
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import fields, is_dataclass
+from itertools import chain, islice
 from typing import Any
 
+from vivat.record_remarks import note_tab
+
 _SCALARS = (str, int, float, bool, type(None))
+# Rows of CSV wait in memory up to this size, and then on the disk.
+_HELD_BYTES_MAX = 8 << 20
+_HELD_ROWS = 100
 
 
 def text_line(record: Any) -> bytes:
@@ -18,6 +24,8 @@ def text_line(record: Any) -> bytes:
             f"{line!r:.100} has a line end, so it would be read back as several records: "
             'save it with format="jsonl"'
         )
+    if isinstance(record, tuple) and line.count("\t") >= len(record) > 0:
+        note_tab()
     return (line + "\n").encode("utf-8", "surrogateescape")
 
 
@@ -31,6 +39,11 @@ def _field(value: Any) -> str:
 
         return json.dumps(value, ensure_ascii=False, default=_in_json)
     return _whole_text(value)
+
+
+def is_null_type(kind: type) -> bool:
+    """Returns true for the types of `None`, and of `NaT` and `NA` of pandas."""
+    return kind.__name__ in ("NoneType", "NaTType", "NAType")
 
 
 def _is_array(value: Any) -> bool:
@@ -68,6 +81,8 @@ def plain(value: Any) -> Any:
             if not isinstance(key, str):
                 raise TypeError(f"the key {key!r:.100} would become a text: use str() on it")
         return {key: plain(item) for key, item in value.items()}
+    if is_null_type(type(value)):
+        return None
     if hasattr(value, "_asdict") or is_dataclass(value):
         return plain(as_row(value, None))
     if isinstance(value, (list, tuple)):
@@ -98,6 +113,16 @@ def as_row(record: Any, columns: Sequence[str] | None) -> dict[Any, Any]:
     return {name: row.get(name) for name in columns}
 
 
+def plain_rows(records: Iterable[Any], columns: Sequence[str] | None) -> Iterator[dict[str, Any]]:
+    """Copies each record as it arrives, because a generator may change it and yield it again."""
+    return (plain(as_row(record, columns)) for record in records)
+
+
+def names_of(rows: Iterable[dict[str, Any]]) -> list[str]:
+    """Returns the keys that any of the rows has, in the order of their first appearance."""
+    return list(dict.fromkeys(chain.from_iterable(rows)))
+
+
 def json_lines(records: Iterable[Any], is_typed: bool) -> Iterator[bytes]:
     """Yields a line for each record. The times and decimals of a typed table become texts."""
     import json
@@ -115,7 +140,7 @@ def json_lines(records: Iterable[Any], is_typed: bool) -> Iterator[bytes]:
 
 
 def csv_lines(records: Iterable[Any], columns: Sequence[str] | None) -> Iterator[bytes]:
-    """Yields a header, and a row for each record."""
+    """Yields a header, and a row for each record. A key that a record lacks is an empty field."""
     import csv
 
     text = io.StringIO()
@@ -124,12 +149,37 @@ def csv_lines(records: Iterable[Any], columns: Sequence[str] | None) -> Iterator
     def line(values: Iterable[Any]) -> bytes:
         text.seek(text.truncate(0))
         # Only with its own line end does the writer quote both of its characters.
-        writer.writerow("" if value is None else _field(value) for value in values)
+        writer.writerow("" if is_null_type(type(value)) else _field(value) for value in values)
         return (text.getvalue()[:-2] + "\n").encode("utf-8", "surrogateescape")
 
-    for number, record in enumerate(records):
-        row = as_row(record, columns)
+    names: dict[Any, None] = dict.fromkeys(columns or ())
+
+    def row_line(record: Any) -> tuple[int, bytes]:
+        # A plain tuple takes the names of the rows before it.
+        row = as_row(record, columns or (list(names) if type(record) is tuple else None))
+        if not row.keys() <= names.keys():
+            names.update(dict.fromkeys(row))
+        values = list(map(row.get, names)) or [None]
+        return len(values), line(values)
+
+    # The last row may still add a column to the header.
+    rows = (row_line(record) for record in records)
+    for number, (width, row) in enumerate(rows if columns else _after_the_last(rows)):
         if not number:
-            columns = list(row)
-            yield line(columns)
-        yield line(row.values())
+            yield line(names)
+        yield row if width == len(names) else row[:-1] + b"," * (len(names) - width) + b"\n"
+
+
+def _after_the_last(rows: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
+    """Yields the rows, but only when all have been made."""
+    import pickle
+    from tempfile import SpooledTemporaryFile
+
+    with SpooledTemporaryFile(_HELD_BYTES_MAX) as held:
+        batches = 0
+        while batch := list(islice(rows, _HELD_ROWS)):
+            pickle.dump(batch, held)
+            batches += 1
+        held.seek(0)
+        for _ in range(batches):
+            yield from pickle.load(held)

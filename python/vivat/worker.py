@@ -14,7 +14,7 @@ import sys
 from collections.abc import Iterable
 from typing import IO, Callable
 
-from vivat import counters, heartbeat, loading, randomness
+from vivat import counters, heartbeat, loading, randomness, reports
 from vivat.ending import leave
 from vivat.task import Task
 from vivat.tracebacks import Reading, tell
@@ -33,6 +33,7 @@ def main(content: Callable[[str], bytes], finish: Callable[[], None]) -> None:
     # Tracebacks should show the module's original path, not the path of the copy.
     origins = {os.path.abspath(name): file for name, file in own.items()}
     try:
+        left_files = reports.LeftFiles(own)
         _place(own, content)
         settings = marshal.loads(content("settings"))
         if settings.get("links") or settings.get("models"):
@@ -53,11 +54,16 @@ def main(content: Callable[[str], bytes], finish: Callable[[], None]) -> None:
                 reading.records(())
                 # The folder of the script's own values has another name each time.
                 known = os.path.basename(name) if settings.get("is_local") else name
-                return Task(plan, reading, data, name).serve(step, known)
+                if known != name:
+                    reports.name_input(known)
+                yield from Task(plan, reading, data, name).serve(step, known)
+                left_files.report()
 
-            serve(source, out, run, lambda error: tell(error, reading, origins))
+            names_files = plan.names_files(step)
+            serve(source, out, run, lambda error: tell(error, reading, origins), names_files)
         else:
             out.writelines(getattr(Task(plan, reading, source), role)(step))
+            left_files.report()
     except BaseException as error:
         if os.getpid() != this:
             # A function forked, and this is the child exiting. It must not write the task's output.
