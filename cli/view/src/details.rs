@@ -5,10 +5,10 @@
 use serde::Serialize;
 use vivat_shared::commands::SERVES;
 use vivat_shared::details::{
-    AbsentColumn, Details, DroppedCounters, FirstLoad, GoneFiles, HiddenNames, HiddenObjects,
-    Inputs, LoadFiles, NewColumn, NewTable, OutdatedResults, ReplacedInputs, RetypedColumn,
-    SkippedOutput, UndeletedFiles, UnguardedOutput, UnguardedTable, WaitingFiles, WidenedColumn,
-    WrittenFiles,
+    AbsentColumn, Details, DialectRemark, DroppedCounters, FirstLoad, GoneFiles, HiddenNames,
+    HiddenObjects, Inputs, LoadFiles, NewColumn, NewTable, OutdatedResults, ReplacedInputs,
+    RetypedColumn, SkippedOutput, UndeletedFiles, UnguardedOutput, UnguardedTable, WaitingFiles,
+    WidenedColumn, WrittenFiles,
 };
 use vivat_shared::job::REDUCERS_DEFAULT;
 use vivat_shared::shown::shown;
@@ -47,6 +47,9 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
         remarks.extend(new_table_remarks(job));
         remarks.extend(overlap_remarks(&job.details));
         remarks.extend(result_remarks(job));
+        for DialectRemark { text } in job.details.all() {
+            remarks.push(Remark::new("dialect", text));
+        }
     }
     for (kind, _) in job
         .details

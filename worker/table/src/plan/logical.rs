@@ -12,7 +12,8 @@ use vivat_engine::Target;
 use vivat_shared::query::PARTS_FORMAT;
 use vivat_shared::table_output::TableOutput;
 
-use crate::plan::rules::{grouping_sets, join_keys, sort_columns};
+use crate::plan::coercion::coerce;
+use crate::plan::rules::{grouping_sets, join_keys, result_names, sort_columns};
 use crate::sink::{Layout, TableLayout};
 
 /// The last statement of a script.
@@ -62,7 +63,8 @@ impl Logical {
     /// Optimizes `plan`, which is this one or a part of it.
     pub(crate) async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
         let named = grouping_sets::name_keys(sort_columns::order_by_name(plan.clone())?)?;
-        let optimized = join_keys::project_join_keys(self.state.optimize(&named)?)?;
+        let named = result_names::make_unique(named)?;
+        let optimized = join_keys::project_join_keys(self.state.optimize(&coerce(named)?)?)?;
         let planner = self.state.query_planner();
         let physical = planner.create_physical_plan(&optimized, &self.state);
         super::running::replace_windows(physical.await?, &optimized)

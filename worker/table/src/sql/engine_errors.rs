@@ -23,7 +23,8 @@ const WORDINGS: &[(&str, &str)] = &[
     (r"^`array_(slice|element)` cannot take \(Utf8.*",
         "brackets take a list: write substr(x, 1, 2)"),
     (r".*only support Literal types for field.*",
-        "the offset and the default of a window function must be literals: use coalesce"),
+        "the offset and the default of a window function must be literals: use coalesce, which \
+         also replaces the nulls of the column"),
     (r".*Date part '((?i)century|decade)' not supported.*", "there is no such part: write $1(t)"),
     (r"^Invalid qualifier (.*)", "there is no table `$1`; unnest($1) gives the fields of a struct"),
     (r".*Correlated scalar subquery (must be aggregated|can only be used).*", CORRELATED),

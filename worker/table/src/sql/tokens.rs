@@ -160,8 +160,10 @@ impl Adapted {
             return 1;
         }
 
+        // The parser would expect `of` after the alias in `select name member`.
+        let is_alias = begin_with(rest, "member") && !begin_with(rest, "member of");
         if let Token::Word(word) = &mut next.token
-            && PLAIN_NAMES.contains(&word.keyword)
+            && (is_alias || PLAIN_NAMES.contains(&word.keyword))
         {
             word.keyword = Keyword::NoKeyword;
         }

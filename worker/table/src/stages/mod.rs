@@ -38,6 +38,7 @@ use self::cut::Cutter;
 pub(crate) use self::local::Local;
 use self::node::{Node, Role};
 use self::ranges::Ranging;
+use crate::plan::differences::Suspects;
 use crate::plan::has_expression;
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
@@ -165,6 +166,7 @@ pub(crate) struct Stages {
     pub(crate) has_samples: bool,
     /// The query calls a function like `random`.
     is_volatile: bool,
+    pub(crate) suspects: Suspects,
 }
 
 impl Stages {
@@ -221,6 +223,7 @@ impl Stages {
             input_bytes: 0,
             has_samples: false,
             is_volatile: false,
+            suspects: script.suspects(),
         }
     }
 
@@ -298,6 +301,7 @@ impl Stages {
             input_bytes: plan_inputs.tables.iter().map(|table| table.bytes()).sum(),
             has_samples: plan_inputs.tables.iter().any(|table| !table.is_complete),
             is_volatile: has_expression(&logical.plan, Expr::is_volatile_node)?,
+            suspects: script.suspects(),
         })
     }
 

@@ -28,6 +28,7 @@ use vivat_shared::stage::ReplanReason;
 
 use self::monitor::{Activity, Consumer, Monitor};
 use self::rewrite::Rewriter;
+use crate::plan::differences::watch_text_result;
 use crate::plan::question::take_remarks;
 use crate::plan::session;
 use crate::plan::tuning::MemoryStrategy;
@@ -81,6 +82,7 @@ impl Task<'_> {
                 access.notes.guesses.confirm_unread_ends()?;
                 let mut observed = access.notes.observations();
                 observed.merge(&take_remarks());
+                observed.details.extend(self.stages.suspects.remarks());
                 observed.count(&monitor.counters());
                 return Ok(Ended::Done {
                     rows,
@@ -188,6 +190,7 @@ impl Task<'_> {
                 .filter_map(monitor::unwatched);
             return self.write_lines(std::iter::once(ONE_TASK).chain(lines));
         };
+        watch_text_result(&plan.schema(), self.parts_format);
         // The parts of a program's result are always one table.
         let is_one_table = layout.trimmed.is_some() || matches!(self.parts, Parts::Joined { .. });
         let has_header = !is_one_table || given.task == 0;

@@ -22,6 +22,7 @@ use vivat_engine::{CancelFlag, EngineError, Progress, SpillSpace, StageTask};
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::stage::ReplanReason;
 
+use crate::plan::differences::DescendingKeys;
 use crate::plan::tuning::MemoryStrategy;
 use crate::sql::SqlError;
 
@@ -301,6 +302,7 @@ impl ExecutionPlan for MonitorExec {
             monitor: self.monitor.clone(),
             task,
             rest: None,
+            keys: DescendingKeys::new(&self.input),
         }))
     }
 }
@@ -312,6 +314,7 @@ struct MonitorStream {
     task: Arc<TaskContext>,
     /// The rows of a large batch that were not passed on yet.
     rest: Option<RecordBatch>,
+    keys: DescendingKeys,
 }
 
 impl MonitorStream {
@@ -330,6 +333,7 @@ impl MonitorStream {
         let mut polled = self.monitor.polled.lock();
         self.operator = polled.pop().unwrap_or(self.operator);
         if let Poll::Ready(Some(Ok(batch))) = &next {
+            self.keys.watch(batch);
             self.operator.taken_bytes = 0;
             if self.operator.is_source {
                 self.monitor.progress.add(0, batch.num_rows() as u64);

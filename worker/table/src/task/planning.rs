@@ -12,6 +12,7 @@ use super::load::{LoadPlan, unknown_column};
 use super::survey::{Surveyor, Unplanned};
 use crate::delta;
 use crate::lineage::passed_on;
+use crate::plan::differences::forget_notes;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::text_values::TextUses;
 use crate::plan::tuning::{PlanContext, Tuning};
@@ -176,6 +177,7 @@ impl Planner<'_> {
                 continue;
             }
             self.cut()?;
+            forget_notes();
 
             let inputs = PlanInputs {
                 rewritten: self.rewritten.clone(),
@@ -371,6 +373,8 @@ impl Planner<'_> {
         }
         let details = &mut observed.details;
         details.extend(self.script.text_values.uses().remarks);
+        // The optimizer has computed the constants.
+        details.extend(stages.suspects.remarks());
         if self
             .tables
             .iter()

@@ -58,6 +58,7 @@ pub(super) fn query(query: &mut Query, materialized: &[Location]) -> Result {
 
     limits(body, fetch.take(), limit_clause)?;
     if let (SetExpr::Select(select), Some(order_by)) = (body.as_mut(), order_by) {
+        naming::number_distinct_keys(select, order_by);
         naming::name_sort_keys(select, order_by);
     }
     pipe_operators.iter_mut().try_for_each(pipe_operator)?;

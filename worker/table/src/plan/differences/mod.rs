@@ -1,0 +1,18 @@
+//! Tells the user when a released difference from DuckDB has changed a value. No answer changes.
+//!
+//! The text of a query says which differences it can meet (`suspects`). Only those are watched:
+//! in expressions (`expressions`, `average`) and in sorted batches (`sorts`). A watch costs nothing
+//! once it has found a value.
+
+mod average;
+mod expressions;
+mod kinds;
+mod sorts;
+mod suspects;
+mod values;
+
+pub(crate) use self::expressions::watching_rule;
+pub(crate) use self::kinds::forget_notes;
+pub(crate) use self::sorts::DescendingKeys;
+pub(crate) use self::suspects::Suspects;
+pub(crate) use self::values::watch_text_result;

@@ -1,0 +1,62 @@
+//! Tells apart the columns of a result that differ only in their table.
+//!
+//! DataFusion drops the table's name when it converts the texts of Parquet for the output, and then
+//! refuses the duplicates. Users see the names of the layout, and never these.
+//!
+//! ```text
+//! Projection: a.x, b.x   =>   Projection: a.x as x, b.x as x_2
+//! ```
+
+use std::collections::HashSet;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::Result;
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+
+use crate::source::names::unused;
+
+/// Rewrites a plan before the analyzer does.
+pub(crate) fn make_unique(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let fields = plan.schema().fields();
+    let names: HashSet<_> = fields.iter().map(|field| field.name()).collect();
+    let has_views = fields
+        .iter()
+        .any(|field| matches!(field.data_type(), DataType::Utf8View | DataType::BinaryView));
+    if !has_views || names.len() == fields.len() {
+        return Ok(plan);
+    }
+
+    let mut taken = HashSet::new();
+    let columns = plan
+        .schema()
+        .iter()
+        .map(|(table, field)| {
+            Expr::from((table, field)).alias(unused(field.name().clone(), &mut taken))
+        })
+        .collect();
+    Projection::try_new(columns, plan.into()).map(LogicalPlan::Projection)
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::prelude::{SessionConfig, SessionContext};
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn datafusion_still_refuses_two_texts_of_one_name() {
+        let mut config = SessionConfig::new();
+        config.options_mut().optimizer.expand_views_at_output = true;
+        let state = SessionContext::new_with_config(config).state();
+        let query = "with t as (select 'a'::text x) select a.x, b.x from t a, t b";
+        let plan = state
+            .create_logical_plan(query)
+            .now_or_never()
+            .unwrap()
+            .unwrap();
+
+        assert!(state.optimize(&plan).is_err(), "delete this rule");
+        state.optimize(&make_unique(plan).unwrap()).unwrap();
+    }
+}
