@@ -22,6 +22,7 @@ use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use vivat_shared::shown::{shorten, shown};
 
 use super::subqueries;
+use crate::plan::coercion::coerce;
 use crate::plan::logical::Logical;
 use crate::sink::Unwritable;
 use crate::types::conform;
@@ -50,9 +51,10 @@ impl Condition {
             );
         }
         // Other rules would move the condition, or divide it among operators.
-        let plan = state
-            .analyzer()
-            .execute_and_check(plan, state.config_options(), |_, _| {})?;
+        let plan =
+            state
+                .analyzer()
+                .execute_and_check(coerce(plan)?, state.config_options(), |_, _| {})?;
         let plan = Optimizer::with_rules(vec![Arc::new(SimplifyExpressions::new())]).optimize(
             plan,
             state,

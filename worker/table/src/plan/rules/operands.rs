@@ -3,7 +3,9 @@
 use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::functions::expr_fn::trunc;
 use datafusion::functions_nested::expr_fn::array_length;
+use datafusion::logical_expr::binary::binary_numeric_coercion;
 use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawScalarExpr, RawWindowExpr,
 };
@@ -13,10 +15,11 @@ use datafusion::logical_expr::{
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
-use crate::functions::{ADDEND, intervals, patterns};
+use crate::functions::{ADDEND, intervals, patterns, whole};
+use crate::plan::coercion::{self, INTEGER_DIGITS};
 
 /// Holds every unsigned 64-bit integer.
-const SIGNED: DataType = DataType::Decimal128(20, 0);
+const SIGNED: DataType = DataType::Decimal128(INTEGER_DIGITS, 0);
 /// A decimal with so many places may have no digits to spare.
 const PLACES_ENOUGH: i8 = 16;
 const TIMESTAMP: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
@@ -27,13 +30,18 @@ pub(crate) struct OperandTypes;
 impl ExprPlanner for OperandTypes {
     fn plan_binary_op(
         &self,
-        expr: RawBinaryExpr,
+        mut expr: RawBinaryExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawBinaryExpr>> {
         use BinaryOperator::{And, Divide, Minus, Multiply, Or, Plus, StringConcat};
         if matches!(expr.op, And | Or) {
             return Ok(PlannerResult::Original(expr));
         }
+        let is_whole = expr.op == BinaryOperator::DuckIntegerDivide;
+        if is_whole {
+            expr.op = Divide;
+        }
+        coercion::coerce_operands(&mut expr, schema)?;
         let (Ok(left_type), Ok(right_type)) =
             (expr.left.get_type(schema), expr.right.get_type(schema))
         else {
@@ -52,6 +60,10 @@ impl ExprPlanner for OperandTypes {
             {
                 let difference = cast(left, SIGNED) - cast(right, SIGNED);
                 return Ok(PlannerResult::Planned(cast(difference, DataType::Int64)));
+            }
+            (Divide, first, second) if is_whole && let Some(wide) = wide_type(&first, &second) => {
+                let quotient = trunc(vec![cast(left, wide.clone()) / right]);
+                return Ok(PlannerResult::Planned(cast(quotient, wide)));
             }
             (Multiply, interval, factor) if is_interval(&interval) && factor.is_numeric() => {
                 return Ok(PlannerResult::Planned(intervals::times(
@@ -78,10 +90,10 @@ impl ExprPlanner for OperandTypes {
             (Plus, DataType::Interval(_), DataType::Date32) if may_have_hours(&left, schema)? => {
                 right = cast(right, TIMESTAMP)
             }
-            // DataFusion would compare nanoseconds, which end in the year 2262.
-            (_, DataType::Date32, time @ DataType::Timestamp(_, None)) => left = cast(left, time),
-            (_, time @ DataType::Timestamp(_, None), DataType::Date32) => right = cast(right, time),
             _ => {}
+        }
+        if is_whole {
+            return Ok(PlannerResult::Planned(whole::mark(left / right)));
         }
         Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }))
     }
@@ -91,15 +103,14 @@ impl ExprPlanner for OperandTypes {
         mut call: RawScalarExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawScalarExpr>> {
-        if let Some(addend) = call.args.pop_if(|_| call.func.name() == ADDEND) {
+        if let Some(mut addend) = call.args.pop_if(|_| call.func.name() == ADDEND) {
+            coercion::coerce_number(&mut addend, schema)?;
             return Ok(PlannerResult::Planned(match addend.get_type(schema) {
                 Ok(DataType::Boolean) => cast(addend, DataType::Int64),
                 Ok(_) | Err(_) => addend,
             }));
         }
-        if call.func.name() == "coalesce" {
-            super::times::type_default_texts(&mut call.args, schema);
-        }
+        coercion::coerce_arguments(&mut call, schema)?;
         // The rewrite of the syntax tree has checked a literal.
         if let ("to_char", [_, pattern]) = (call.func.name(), call.args.as_mut_slice())
             && pattern.as_literal().is_none()
@@ -132,6 +143,16 @@ impl ExprPlanner for OperandTypes {
         add_places(call.func_def.name(), &mut call.args);
         Ok(PlannerResult::Original(call))
     }
+}
+
+/// Returns the decimal in which two integers meet if 64 bits cannot hold both, as with a rank and
+/// a number that has a sign.
+fn wide_type(first: &DataType, second: &DataType) -> Option<DataType> {
+    let is_wide = |own: &DataType| matches!(own, DataType::Decimal128(INTEGER_DIGITS.., 0));
+    let are_whole = [first, second]
+        .into_iter()
+        .all(|own| own.is_integer() || is_wide(own));
+    binary_numeric_coercion(first, second).filter(|united| are_whole && is_wide(united))
 }
 
 /// The difference of two timestamps is a duration.

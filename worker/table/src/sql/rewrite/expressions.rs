@@ -169,7 +169,6 @@ fn binary(left: &Expr, operator: &BinaryOperator, right: &Expr) -> Result<Option
         {
             "$1 / cast($2 as double)"
         }
-        BinaryOperator::DuckIntegerDivide => "$1 / $2",
         BinaryOperator::Arrow => "json_extract($1, $2)",
         BinaryOperator::LongArrow => "json_extract_string($1, $2)",
         BinaryOperator::PGStartsWith => "starts_with($1, $2)",

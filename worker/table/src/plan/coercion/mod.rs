@@ -1,0 +1,128 @@
+//! Decides what types become when they meet, before DataFusion does.
+//!
+//! `table` alone has the rules for pairs of types. `expressions`, `windows` and `operators` find
+//! the places where types meet, and `operands` adds the casts.
+//!
+//! ```text
+//! price > '2.49'            =>   price > '2.49'::decimal(3, 2)
+//! floats union decimals     =>   floats union decimals::double
+//! valid_to = '9999-12-31'   =>   valid_to = '9999-12-31'::timestamp(6)
+//! ```
+
+mod expressions;
+mod operands;
+mod operators;
+mod table;
+mod windows;
+mod zones;
+
+use std::collections::BTreeSet;
+
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::{DFSchema, Result};
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::planner::{RawBinaryExpr, RawScalarExpr};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, binary_expr};
+use datafusion::optimizer::AnalyzerRule;
+use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
+use datafusion::sql::sqlparser::ast::BinaryOperator;
+
+use self::operands::{Coercion, Scope};
+pub(crate) use self::table::INTEGER_DIGITS;
+use self::table::Place;
+
+/// For how many choices it is tried whether they can give values. Each try analyzes the plan.
+const TRIES_MAX: usize = 64;
+
+/// Rewrites a finished plan. It must come before DataFusion's analyzer.
+///
+/// A choice like `ifnull(n, '0')` gives numbers, unless the query uses its result as a text, as
+/// `like '1%'` and `= 'none'` do.
+pub(crate) fn coerce(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let mut pass = Coercion::default();
+    let coerced = pass.plan(plan.clone());
+    if !pass.has_unquoted {
+        return coerced;
+    }
+
+    let mut texts: BTreeSet<usize> = (1..=pass.choices).collect();
+    let mut fewest = conflicts(&plan, &texts);
+    if conflicts(&plan, &BTreeSet::new()) <= fewest {
+        return coerced;
+    }
+    for choice in 1..=pass.choices.min(TRIES_MAX) {
+        texts.remove(&choice);
+        let found = conflicts(&plan, &texts);
+        if found > fewest {
+            texts.insert(choice);
+        }
+        fewest = fewest.min(found);
+    }
+    Coercion::with_texts(texts).plan(plan)
+}
+
+/// Counts the texts that must be cast to values if these choices give texts. An invalid plan has
+/// the greatest count.
+fn conflicts(plan: &LogicalPlan, texts: &BTreeSet<usize>) -> usize {
+    let mut pass = Coercion::with_texts(texts.clone());
+    pass.plan(plan.clone())
+        .and_then(|plan| TypeCoercion::new().analyze(plan, &ConfigOptions::new()))
+        .map_or(usize::MAX, |_| pass.conflicts)
+}
+
+/// Rewrites the operands of an operator while the plan is built, if DataFusion would refuse them.
+pub(crate) fn coerce_operands(binary: &mut RawBinaryExpr, schema: &DFSchema) -> Result<()> {
+    use BinaryOperator::{Divide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus};
+    let (operator, place) = match binary.op {
+        Eq | Gt | GtEq | Lt | LtEq | NotEq => (Operator::Eq, Place::Comparison),
+        Divide | Minus | Modulo | Multiply | Plus => (Operator::Minus, Place::Arithmetic),
+        _ => return Ok(()),
+    };
+    let (left, right) = (&mut binary.left, &mut binary.right);
+    if binary_expr(left.clone(), operator, right.clone())
+        .get_type(schema)
+        .is_ok()
+    {
+        return Ok(());
+    }
+    coerce_number(left, schema)?;
+    coerce_number(right, schema)?;
+    Coercion::default().binary(
+        [left, right],
+        Scope {
+            schema,
+            inputs: &[],
+        },
+        place,
+    )
+}
+
+/// Rewrites the arguments of a call while the plan is built, if DataFusion would refuse them.
+pub(crate) fn coerce_arguments(raw: &mut RawScalarExpr, schema: &DFSchema) -> Result<()> {
+    let original = ScalarFunction::new_udf(raw.func.clone(), raw.args.clone());
+    let (mut pass, mut call) = (Coercion::default(), original.clone());
+    pass.call(
+        &mut call,
+        Scope {
+            schema,
+            inputs: &[],
+        },
+    )?;
+    if pass.has_changed && Expr::ScalarFunction(original).get_type(schema).is_err() {
+        raw.args = call.args;
+    }
+    Ok(())
+}
+
+/// Makes a number of a choice like `ifnull(n, '0')` where only a number can stand.
+pub(crate) fn coerce_number(expr: &mut Expr, schema: &DFSchema) -> Result<()> {
+    let scope = Scope {
+        schema,
+        inputs: &[],
+    };
+    match expr {
+        Expr::Alias(alias) => coerce_number(&mut alias.expr, schema),
+        text if scope.data_type(text).is_string() => Coercion::default().expression(text, scope),
+        _ => Ok(()),
+    }
+}
