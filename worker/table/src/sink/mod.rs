@@ -162,7 +162,7 @@ impl Sink {
                     let name = |name| Some(LargeStringArray::from_iter_values([name]));
                     let (names, mut line) = (layout.names.iter().map(name), Vec::new());
                     write_rows(&names.collect::<Vec<_>>(), 1, &mut line);
-                    text.write(&line)?;
+                    text.write(&quote_lone_name(line))?;
                 }
                 Encoder::Csv(text)
             }
@@ -311,6 +311,17 @@ fn as_csv(batch: &RecordBatch) -> Result<Vec<u8>> {
         .build(Vec::new());
     writer.write(batch)?;
     Ok(keep_blank_rows(writer.into_inner()))
+}
+
+/// Quotes a header of one column like `x;y`, in which readers would find a delimiter. The `||` of
+/// an unnamed expression stays as it is.
+fn quote_lone_name(mut line: Vec<u8>) -> Vec<u8> {
+    let name = String::from_utf8_lossy(&line).replace(" || ", "");
+    if name.contains([';', '\t', '|']) && !name.contains([',', '"']) {
+        line.insert(line.len() - 1, b'"');
+        line.insert(0, b'"');
+    }
+    line
 }
 
 /// Quotes the first field of each row that readers would skip as a line of bare separators.

@@ -205,7 +205,7 @@ impl Header {
 struct HeaderInspector<'l, 's> {
     header: &'l mut Header,
     selection: &'l Selection,
-    /// The position of each selected column in the file, and in `header`.
+    /// The position of each selected column in the file, and in `header`, with its numbers.
     of_file: Vec<(usize, usize, NumberTexts)>,
     seen: &'l mut RecordCounter<'s>,
 }

@@ -14,7 +14,7 @@ use super::tags::with_json_remark;
 use super::values::arrow_type;
 
 /// A column with more different numbers holds measurements, not versions or codes.
-const NUMBERS_MAX: usize = 128;
+const NUMBERS_MAX: usize = 1_024;
 /// Floats keep numbers of this length apart.
 const NUMBER_BYTES_MAX: usize = 15;
 /// After so many values of a piece, only unusual ones are inspected, so clean tables cost little.
@@ -78,6 +78,7 @@ pub(super) struct NumberTexts {
     is_done: bool,
     count: u32,
     first_places: Option<usize>,
+    has_other_places: bool,
 }
 
 impl NumberTexts {
@@ -91,8 +92,9 @@ impl NumberTexts {
             self.first_places = places;
         }
         self.count = self.count.saturating_add(1);
+        self.has_other_places |= places != self.first_places;
 
-        let is_usual = self.count > USUAL_VALUES_MAX && places == self.first_places;
+        let is_usual = self.count > USUAL_VALUES_MAX && !self.has_other_places;
         // Of whole numbers, only one like 1000 is likely to have a second form, `1e3`.
         if !is_usual && (places.is_some() || text.ends_with('0')) {
             self.insert(text.trim_ascii());

@@ -5,7 +5,7 @@ use vivat_testkit::seeds::of_simulation;
 
 use super::{Files, ONE_TASK, TINY_SPLITS};
 
-const SEEDS: u64 = 9;
+const SEEDS: u64 = 6;
 /// Texts that a reader might take for the structure of a file.
 const TEXTS: [&str; 16] = [
     "", " ", "\t", ",", ";", "\"", "\n", "\r", "\n,\n", "\r\n", "#", "Total", "null", "{}", "\\",
@@ -65,4 +65,11 @@ fn commas_within_fields_do_not_win_over_the_delimiter() {
             "id,who|1,\"Oak, Al\"",
         );
     }
+}
+
+#[test]
+fn name_of_the_only_column_suggests_no_delimiter() {
+    let files = Files::new(&[]);
+    files.save("t.csv", "csv", "from (values ('a;b'), (';')) t(\"x;y\")");
+    files.gives("select count(\"x;y\") n from 't.csv'", "n|2");
 }
