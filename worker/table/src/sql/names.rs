@@ -6,10 +6,11 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use datafusion::arrow::datatypes::{DataType, Fields};
+use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema};
+use datafusion::logical_expr::{LogicalPlan, ShowKind};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, ExcludeSelectItem, Expr, Ident, ObjectName, Query, Select, SelectItem, SetExpr,
-    Statement, Value, VisitMut, VisitorMut,
+    Statement, TableFactor, Value, Visit, VisitMut, Visitor, VisitorMut,
 };
 
 use crate::source::names::{FILENAME, distinct};
@@ -74,7 +75,7 @@ impl Spellings {
 
     /// Gives all names in a statement their spelling.
     pub(crate) fn apply(&mut self, tree: &mut Statement) {
-        let ControlFlow::Continue(()) = tree.visit(self);
+        let ControlFlow::Continue(()) = VisitMut::visit(tree, self);
     }
 
     /// Returns the names of a result's columns: as the query or the table has them, and distinct.
@@ -96,6 +97,33 @@ impl Spellings {
                 .unwrap_or_else(|| self.as_typed(field.name()))
         });
         distinct(names)
+    }
+
+    /// Returns the same for the subquery of `tree` that has this very alias.
+    pub(crate) fn of_subquery(
+        &self,
+        tree: &Statement,
+        alias: &Ident,
+        planned: &Fields,
+    ) -> Vec<String> {
+        let subquery = Visit::visit(tree, &mut FindSubquery(alias)).break_value();
+        self.of_result(subquery.as_ref().unwrap_or(tree), planned)
+    }
+
+    /// Lets `describe select ...` show the names that the result would have.
+    pub(crate) fn name_described(&self, tree: &Statement, plan: &mut LogicalPlan) {
+        if let Statement::Explain { statement, .. } = tree
+            && let LogicalPlan::Show(show) = plan
+            && let ShowKind::Describe { schema } = &mut show.kind
+        {
+            let planned = schema.fields();
+            let named: Fields = planned
+                .iter()
+                .zip(self.of_result(statement, planned))
+                .map(|(field, name)| Field::clone(field).with_name(name))
+                .collect();
+            *schema = Schema::new(named).into();
+        }
     }
 
     fn as_typed(&self, name: &str) -> String {
@@ -164,7 +192,8 @@ impl VisitorMut for Spellings {
 pub(crate) fn names_files<'t>(trees: impl Iterator<Item = &'t Statement>) -> bool {
     let mut spellings = Spellings::default();
     for tree in trees {
-        let ControlFlow::Continue(()) = tree.clone().visit(&mut Mentions(&mut spellings));
+        let ControlFlow::Continue(()) =
+            VisitMut::visit(&mut tree.clone(), &mut Mentions(&mut spellings));
     }
     spellings.typed.contains_key(FILENAME)
 }
@@ -177,6 +206,26 @@ impl VisitorMut for Mentions<'_> {
 
     fn pre_visit_ident(&mut self, ident: &mut Ident) -> ControlFlow<Self::Break> {
         self.0.pre_visit_ident(ident)
+    }
+}
+
+/// Finds a subquery by the place of its alias.
+struct FindSubquery<'a>(&'a Ident);
+
+impl Visitor for FindSubquery<'_> {
+    type Break = Statement;
+
+    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<Statement> {
+        match table {
+            TableFactor::Derived {
+                subquery,
+                alias: Some(alias),
+                ..
+            } if alias.name.span == self.0.span => {
+                ControlFlow::Break(Statement::Query(subquery.clone()))
+            }
+            _ => ControlFlow::Continue(()),
+        }
     }
 }
 

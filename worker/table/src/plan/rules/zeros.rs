@@ -1,7 +1,8 @@
-//! Lets later keys decide the order of 0 and -0, which are equal. Arrow sorts floats by their bits.
+//! Makes 0 and -0 one value where Arrow goes by their bits: in sorts and in distinct aggregates.
 //!
 //! ```text
-//! order by f, id   =>   order by f + 0, id
+//! order by f, id      =>   order by f + 0, id
+//! count(distinct f)   =>   count(distinct f + 0)
 //! ```
 
 use datafusion::common::config::ConfigOptions;
@@ -11,7 +12,7 @@ use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, SortExpr, lit};
 use datafusion::optimizer::AnalyzerRule;
 
-/// Rewrites sorts as a rule, and windows as an expression.
+/// Rewrites sorts as a rule, and calls as an expression.
 #[derive(Debug)]
 pub(crate) struct OneZero;
 
@@ -44,12 +45,23 @@ impl FunctionRewrite for OneZero {
         schema: &DFSchema,
         _: &ConfigOptions,
     ) -> Result<Transformed<Expr>> {
-        let Expr::WindowFunction(call) = &mut expr else {
-            return Ok(Transformed::no(expr));
+        let has_changed = match &mut expr {
+            Expr::WindowFunction(call) => {
+                let call = &mut call.params;
+                let distinct = call.args.first_mut().filter(|_| call.distinct);
+                let keys = call
+                    .partition_by
+                    .iter_mut()
+                    .chain(all_but_last(&mut call.order_by));
+                add_zero(keys.chain(distinct), schema)?
+            }
+            // Its order must stay equal to its argument.
+            Expr::AggregateFunction(call) if call.params.distinct => {
+                let keys = call.params.order_by.iter_mut().map(|key| &mut key.expr);
+                add_zero(keys.chain(call.params.args.first_mut()), schema)?
+            }
+            _ => false,
         };
-        let partition_by = call.params.partition_by.iter_mut();
-        let keys = partition_by.chain(all_but_last(&mut call.params.order_by));
-        let has_changed = add_zero(keys, schema)?;
         Ok(Transformed::new_transformed(expr, has_changed))
     }
 }

@@ -1,5 +1,5 @@
 //! The rewrites that must know the columns of `from`: joins with `using`, `order by all`,
-//! `summarize`, and names that an earlier item of the same `select` has given.
+//! `summarize`, and names that an item of the same `select` has given.
 //!
 //! DataFusion tells the columns, by planning `select *` over the same tables. That is asked only
 //! where one of these rewrites may apply.
@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
+use datafusion::arrow::datatypes::Fields;
 use datafusion::common::{DFSchemaRef, DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, Cte, Expr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr,
@@ -16,15 +17,23 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::summarize::{SUMMARIZED, summarize};
-use super::{build, using, volatile};
+use super::{build, shadowed, using, volatile};
 
 /// Returns the columns of a query.
 pub(crate) type Describe<'d> = &'d dyn Fn(Box<Query>) -> Result<DFSchemaRef>;
 
+/// Returns the names that users see for the columns of the subquery with this alias.
+pub(crate) type NameColumns<'n> = &'n dyn Fn(&Ident, &Fields) -> Vec<String>;
+
 /// Rewrites a statement whose names have their one spelling.
-pub(crate) fn resolve(tree: &mut Statement, describe: Describe<'_>) -> Result<()> {
+pub(crate) fn resolve(
+    tree: &mut Statement,
+    describe: Describe<'_>,
+    name_columns: NameColumns<'_>,
+) -> Result<()> {
     let mut scopes = Scopes {
         describe,
+        name_columns,
         common: Vec::new(),
         open_expressions: 0,
         added_nodes: Cell::new(0),
@@ -34,6 +43,7 @@ pub(crate) fn resolve(tree: &mut Statement, describe: Describe<'_>) -> Result<()
 
 struct Scopes<'d> {
     describe: Describe<'d>,
+    name_columns: NameColumns<'d>,
     /// The `with` of each enclosing query, as far as it has been rewritten.
     common: Vec<Option<With>>,
     /// Within an expression, a name may also be a column of an outer query.
@@ -68,6 +78,7 @@ impl VisitorMut for Scopes<'_> {
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
         self.order_by_all(query);
         let rewritten = self.body(&mut query.body, &mut query.order_by);
+        self.resolve_sort_keys(query);
         query.with = self.common.pop().flatten();
         rewritten.map_or_else(ControlFlow::Break, ControlFlow::Continue)
     }
@@ -79,7 +90,7 @@ impl VisitorMut for Scopes<'_> {
             ..
         } = table
             && alias.name.value == SUMMARIZED
-            && let Err(error) = summarize(subquery, &|query| self.columns_of(query))
+            && let Err(error) = self.summarize(subquery, &alias.name)
         {
             return ControlFlow::Break(error);
         }
@@ -127,6 +138,54 @@ impl Scopes<'_> {
         self.columns_of(query)
     }
 
+    /// Tables that read an outer query cannot tell their columns, so they may have any.
+    fn may_have_column(&self, select: &Select, name: &str) -> bool {
+        self.columns_of_tables(select.from.clone())
+            .map_or(true, |columns| {
+                columns.has_column_with_unqualified_name(name)
+            })
+    }
+
+    fn summarize(&self, query: &mut Box<Query>, alias: &Ident) -> Result<()> {
+        let schema = self.columns_of(query.clone())?;
+        let names = (self.name_columns)(alias, schema.fields());
+        summarize(query, &names, schema.fields());
+        Ok(())
+    }
+
+    fn resolve_having(&self, select: &mut Select) {
+        let mut having = select.having.clone();
+        let is_column = |name: &str| self.may_have_column(select, name);
+        replace_names(&mut having, &|name| {
+            shadowed::item_in_having(select, name, &is_column)
+        });
+        select.having = having;
+    }
+
+    fn resolve_sort_keys(&self, query: &mut Query) {
+        let SetExpr::Select(typed) = query.body.as_ref() else {
+            return;
+        };
+        let is_column = |name: &str| self.may_have_column(typed, name);
+        let Some(mut sorted) = shadowed::select_sort_keys(query, &is_column) else {
+            return;
+        };
+        if let (SetExpr::Select(select), 0) = (sorted.body.as_mut(), self.open_expressions) {
+            self.inline_aliases(select);
+        }
+
+        // If the column cannot stand there, as in `sum(x) as x ... order by abs(x)`, the name means
+        // the item. The trial lacks the condition, which may read an outer query.
+        let mut trial = Box::new(sorted.clone());
+        if let SetExpr::Select(select) = trial.body.as_mut() {
+            select.selection = None;
+        }
+        if self.columns_of(trial).is_ok() {
+            *query.body = SetExpr::Query(Box::new(sorted));
+            query.order_by = None;
+        }
+    }
+
     /// The parser takes `all` for a column. It stays one if there is such a column.
     fn order_by_all(&self, query: &mut Query) {
         let Some(OrderBy {
@@ -151,6 +210,7 @@ impl Scopes<'_> {
     fn body(&self, body: &mut SetExpr, order_by: &mut Option<OrderBy>) -> Result<()> {
         match body {
             SetExpr::Select(select) => {
+                self.resolve_having(select);
                 let describe = |tables: Vec<TableFactor>| {
                     let unjoined = |relation| TableWithJoins {
                         relation,

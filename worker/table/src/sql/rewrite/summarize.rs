@@ -1,13 +1,10 @@
 //! Rewrites `summarize` to a query that reads its table once, with the columns that DuckDB gives.
 
-use datafusion::arrow::datatypes::Field;
-use datafusion::common::Result;
+use datafusion::arrow::datatypes::{Field, Fields};
 use datafusion::sql::sqlparser::ast::{Array, Expr, Query, TableAliasColumnDef};
 
 use super::build;
-use super::scopes::Describe;
 use crate::source::TextTag;
-use crate::source::names::distinct;
 
 /// The name that marks a subquery as the source of a summary.
 pub(in crate::sql) const SUMMARIZED: &str = "vivat:summarized";
@@ -28,14 +25,11 @@ const STATISTICS: [(&str, bool, &str); 10] = [
         "cast(100 - 100 * cast(count($1) as double) / nullif(count(*), 0) as decimal(9, 2))"),
 ];
 
-/// Replaces a query by its summary.
-pub(super) fn summarize(query: &mut Box<Query>, describe: Describe<'_>) -> Result<()> {
-    let schema = describe(query.clone())?;
-    let names = distinct(schema.fields().iter().map(|field| field.name().clone()));
-
+/// Replaces a query with these columns by its summary.
+pub(super) fn summarize(query: &mut Box<Query>, names: &[String], fields: &Fields) {
     // One row has a list for each statistic, with an element for each column.
     let list = |element: &dyn Fn(&String, &Field) -> Expr| {
-        let columns = names.iter().zip(schema.fields());
+        let columns = names.iter().zip(fields);
         let elem = columns.map(|(name, field)| element(name, field)).collect();
         Expr::Array(Array { elem, named: false })
     };
@@ -92,5 +86,4 @@ pub(super) fn summarize(query: &mut Box<Query>, describe: Describe<'_>) -> Resul
         table.alias.columns = names.iter().map(TableAliasColumnDef::from_name).collect();
     }
     *query = summary;
-    Ok(())
 }
