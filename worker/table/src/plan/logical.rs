@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::Schema;
+use datafusion::arrow::datatypes::{Field, Fields, Schema};
 use datafusion::common::{Result, plan_err};
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
 use datafusion::physical_plan::ExecutionPlan;
 use vivat_engine::Target;
 use vivat_shared::query::PARTS_FORMAT;
@@ -62,13 +62,32 @@ impl Logical {
 
     /// Optimizes `plan`, which is this one or a part of it.
     pub(crate) async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let named = grouping_sets::name_keys(sort_columns::order_by_name(plan.clone())?)?;
-        let named = result_names::make_unique(named)?;
-        let optimized = join_keys::project_join_keys(self.state.optimize(&coerce(named)?)?)?;
+        let optimized =
+            join_keys::project_join_keys(self.state.optimize(&prepare(plan.clone())?)?)?;
         let planner = self.state.query_planner();
         let physical = planner.create_physical_plan(&optimized, &self.state);
         super::running::replace_windows(physical.await?, &optimized)
     }
+}
+
+/// Applies the rewrites that come before DataFusion's analyzer.
+fn prepare(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let named = grouping_sets::name_keys(sort_columns::order_by_name(plan)?)?;
+    coerce(result_names::make_unique(named)?)
+}
+
+/// Plans `describe` of a query, with the types that its columns have after coercion.
+pub(super) fn description(query: &LogicalPlan) -> Result<LogicalPlan> {
+    let coerced = prepare(query.clone())?;
+    let pairs = query
+        .schema()
+        .fields()
+        .iter()
+        .zip(coerced.schema().fields());
+    let fields: Fields = pairs
+        .map(|(old, new)| Field::clone(old).with_data_type(new.data_type().clone()))
+        .collect();
+    LogicalPlanBuilder::describe(Arc::new(Schema::new(fields)))?.build()
 }
 
 /// The table that a query writes.

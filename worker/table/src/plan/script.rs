@@ -19,7 +19,7 @@ use vivat_shared::reading::Reading;
 use vivat_shared::table_output::Operation;
 
 use crate::plan::differences::{Suspects, watching_rule};
-use crate::plan::logical::{Logical, WrittenTable};
+use crate::plan::logical::{Logical, WrittenTable, description};
 use crate::plan::question::ProgramQuery;
 use crate::plan::session::session;
 use crate::plan::text_values::TextValues;
@@ -200,8 +200,12 @@ impl Script {
             scopes::resolve(&mut tree, &describe, &|alias, planned| {
                 spellings.of_subquery(&parsed.typed, alias, planned)
             })?;
-            let statement = Statement::Statement(Box::new(tree));
+            let described = described_query(&tree);
+            let statement = Statement::Statement(Box::new(described.unwrap_or(&tree).clone()));
             let mut plan = self.text_values.plan(&mut state, statement).await?;
+            if described.is_some() {
+                plan = description(&plan)?;
+            }
             spellings.name_described(&parsed.typed, &mut plan);
             // `select ... into` is a query to the parser.
             let is_view = !parsed.statement.has_result();
@@ -306,5 +310,17 @@ impl Script {
             )?;
         }
         Ok(spellings)
+    }
+}
+
+/// Returns the query of `describe select ...`.
+fn described_query(tree: &ast::Statement) -> Option<&ast::Statement> {
+    match tree {
+        ast::Statement::Explain {
+            describe_alias: DescribeAlias::Describe | DescribeAlias::Desc,
+            statement,
+            ..
+        } if matches!(**statement, ast::Statement::Query(_)) => Some(statement.as_ref()),
+        _ => None,
     }
 }

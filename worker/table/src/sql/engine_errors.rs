@@ -11,7 +11,8 @@ use super::SqlError;
 use super::error::unknown;
 
 const CORRELATED: &str = "this subquery's use of the outer row is not supported: use that only in \
-    its `where`, with `=`, or write a join, an `asof join` or a window";
+    its `where`, with `=`, and without `offset` or a limit above 1; or write a join, an \
+    `asof join` or a window";
 
 /// A pattern for a whole message, and what users get instead.
 #[rustfmt::skip]

@@ -39,11 +39,11 @@ pub(crate) use self::local::Local;
 use self::node::{Node, Role};
 use self::ranges::Ranging;
 use crate::plan::differences::Suspects;
-use crate::plan::has_expression;
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::tuning::Tuning;
 use crate::plan::usage::is_look;
+use crate::plan::{has_expression, has_volatile_call};
 use crate::removal::Removal;
 use crate::sink::{Layout, TableLayout};
 
@@ -164,7 +164,7 @@ pub(crate) struct Stages {
     input_bytes: u64,
     /// The types of some table come from a sample.
     pub(crate) has_samples: bool,
-    /// The query calls a function like `random`.
+    /// The query calls a function like `random`, or depends on the order in which rows arrive.
     is_volatile: bool,
     pub(crate) suspects: Suspects,
 }
@@ -287,6 +287,8 @@ impl Stages {
             plan => (plan, Answer::Rows(logical.layout.clone())),
         };
         let whole = logical.physical(plan).await?;
+        let is_volatile =
+            has_expression(&logical.plan, Expr::is_volatile_node)? || has_volatile_call(&whole)?;
         Ok(Self {
             stages: vec![Stage::undivided(whole.clone())],
             table: logical.table_layout(
@@ -300,7 +302,7 @@ impl Stages {
             removal: None,
             input_bytes: plan_inputs.tables.iter().map(|table| table.bytes()).sum(),
             has_samples: plan_inputs.tables.iter().any(|table| !table.is_complete),
-            is_volatile: has_expression(&logical.plan, Expr::is_volatile_node)?,
+            is_volatile,
             suspects: script.suspects(),
         })
     }

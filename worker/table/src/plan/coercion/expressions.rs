@@ -13,7 +13,9 @@ use datafusion::logical_expr::{
 
 use super::operands::{Coercion, Scope};
 use super::table::{Place, is_null_word};
-use super::zones;
+use super::{quotients, zones};
+use crate::functions::whole::WHOLE;
+use crate::plan::columns;
 use crate::plan::rules::times::is_utc;
 
 impl Coercion {
@@ -101,6 +103,10 @@ impl Coercion {
                 [list, item, ..],
             )
             | ("array_prepend", [item, list]) => self.with_items(item, list, scope),
+            (WHOLE, [division]) => {
+                self.has_changed |= quotients::truncate(division, scope);
+                Ok(())
+            }
             // `at time zone 'UTC'` is how a query itself gives an instant its zone.
             ("timezone", [Expr::Literal(zone, _), time]) if !is_utc(&zone.to_string()) => {
                 let own = scope.data_type(time);
@@ -214,10 +220,6 @@ fn place(operator: Operator) -> Option<Place> {
         }
         other => other.is_numerical_operators().then_some(Place::Arithmetic),
     }
-}
-
-pub(super) fn columns(plan: &LogicalPlan) -> Vec<Expr> {
-    plan.schema().iter().map(Expr::from).collect()
 }
 
 /// Replaces the columns of a plan by their converted values, under the same names.

@@ -12,6 +12,7 @@
 mod expressions;
 mod operands;
 mod operators;
+mod quotients;
 mod table;
 mod windows;
 mod zones;
@@ -125,4 +126,11 @@ pub(crate) fn coerce_number(expr: &mut Expr, schema: &DFSchema) -> Result<()> {
         text if scope.data_type(text).is_string() => Coercion::default().expression(text, scope),
         _ => Ok(()),
     }
+}
+
+/// Rewrites the division of `//` while the plan is built, if its operands are known to be integers.
+pub(crate) fn coerce_quotient(mut division: Expr, schema: &DFSchema) -> Expr {
+    let inputs = &[];
+    quotients::truncate(&mut division, Scope { schema, inputs });
+    division
 }

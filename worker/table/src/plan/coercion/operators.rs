@@ -11,9 +11,10 @@ use datafusion::logical_expr::{
     Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, MaterializedCtePlan, Union, Values,
 };
 
-use super::expressions::{columns, project};
+use super::expressions::project;
 use super::operands::{Coercion, Scope};
 use super::table::Place;
+use crate::plan::columns;
 
 impl Coercion {
     pub(super) fn plan(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {

@@ -30,7 +30,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::plan::has_expression;
+use crate::plan::{columns, has_expression};
 
 /// The functions whose value depends on the order of the rows.
 const BY_POSITION: [&str; 10] = [
@@ -130,7 +130,7 @@ impl Ordered {
     fn from_plan(plan: &LogicalPlan, search: &Search) -> Result<Option<Self>> {
         match plan {
             LogicalPlan::Sort(sort) => {
-                let mut columns = plan.schema().iter().map(Expr::from).collect();
+                let mut columns = columns(plan);
                 let keys = add_keys(&mut columns, &sort.expr, search.operators);
                 let wider = Projection::try_new(columns, Arc::new(plan.clone()))?;
                 let plan = Arc::new(LogicalPlan::Projection(wider));
@@ -206,7 +206,7 @@ impl Ordered {
     /// the same row, and the items of `unnest` would lose their order.
     fn with_arrival(mut self, search: &Search) -> Result<Option<Self>> {
         let name = format!("vivat:tie {} {}", search.operators, self.keys.len());
-        let mut columns: Vec<_> = self.plan.schema().iter().map(Expr::from).collect();
+        let mut columns = columns(&self.plan);
         columns.push(Arrival::call().alias(&name));
         self.keys
             .push(Expr::Column(Column::new_unqualified(name)).sort(true, false));

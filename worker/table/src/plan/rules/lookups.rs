@@ -28,6 +28,8 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
+use crate::plan::columns;
+
 const FOUND: &str = "__found";
 
 #[derive(Debug)]
@@ -225,9 +227,9 @@ impl<'n> AddedColumns<'n> {
         if self.values.is_empty() {
             return Ok(plan);
         }
-        let visible = plan.schema().columns().into_iter().map(Expr::Column);
+        let visible = columns(&plan);
         let extended = plan.map_children(|input| {
-            let columns = input.schema().columns().into_iter().map(Expr::Column);
+            let columns = columns(&input).into_iter();
             LogicalPlanBuilder::from(input)
                 .project(columns.chain(self.values.clone()))?
                 .build()

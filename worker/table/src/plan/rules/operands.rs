@@ -3,9 +3,7 @@
 use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::functions::expr_fn::trunc;
 use datafusion::functions_nested::expr_fn::array_length;
-use datafusion::logical_expr::binary::binary_numeric_coercion;
 use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawScalarExpr, RawWindowExpr,
 };
@@ -61,10 +59,6 @@ impl ExprPlanner for OperandTypes {
                 let difference = cast(left, SIGNED) - cast(right, SIGNED);
                 return Ok(PlannerResult::Planned(cast(difference, DataType::Int64)));
             }
-            (Divide, first, second) if is_whole && let Some(wide) = wide_type(&first, &second) => {
-                let quotient = trunc(vec![cast(left, wide.clone()) / right]);
-                return Ok(PlannerResult::Planned(cast(quotient, wide)));
-            }
             (Multiply, interval, factor) if is_interval(&interval) && factor.is_numeric() => {
                 return Ok(PlannerResult::Planned(intervals::times(
                     left, right, &factor,
@@ -93,7 +87,8 @@ impl ExprPlanner for OperandTypes {
             _ => {}
         }
         if is_whole {
-            return Ok(PlannerResult::Planned(whole::mark(left / right)));
+            let quotient = coercion::coerce_quotient(left / right, schema);
+            return Ok(PlannerResult::Planned(whole::mark(quotient)));
         }
         Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }))
     }
@@ -143,16 +138,6 @@ impl ExprPlanner for OperandTypes {
         add_places(call.func_def.name(), &mut call.args);
         Ok(PlannerResult::Original(call))
     }
-}
-
-/// Returns the decimal in which two integers meet if 64 bits cannot hold both, as with a rank and
-/// a number that has a sign.
-fn wide_type(first: &DataType, second: &DataType) -> Option<DataType> {
-    let is_wide = |own: &DataType| matches!(own, DataType::Decimal128(INTEGER_DIGITS.., 0));
-    let are_whole = [first, second]
-        .into_iter()
-        .all(|own| own.is_integer() || is_wide(own));
-    binary_numeric_coercion(first, second).filter(|united| are_whole && is_wide(united))
 }
 
 /// The difference of two timestamps is a duration.

@@ -15,7 +15,21 @@ const NANOSECOND_YEARS: RangeInclusive<u32> = 1678..=2261;
 const MICROSECONDS: Option<u64> = Some(6);
 
 pub(super) fn expression(expr: &mut Expr, added_nodes: &mut usize) -> Result {
-    let rewritten = match &mut *expr {
+    if let Some(rewritten) = replacement(expr)? {
+        *added_nodes += build::count_nodes(&rewritten).saturating_sub(build::count_nodes(expr));
+        if *added_nodes > build::ADDED_NODES_MAX {
+            return Err(Refusal::new(
+                "the calls are nested too deeply: compute a part in a subquery",
+            ));
+        }
+        *expr = rewritten;
+    }
+    Ok(())
+}
+
+/// Returns `None` if the expression stays, or was changed in place.
+fn replacement(expr: &mut Expr) -> Result<Option<Expr>> {
+    Ok(match &mut *expr {
         Expr::Function(call) => calls::call(call)?,
         Expr::BinaryOp { left, op, right } => binary(left, op, right)?,
         Expr::Interval(own) => interval(own),
@@ -58,12 +72,17 @@ pub(super) fn expression(expr: &mut Expr, added_nodes: &mut usize) -> Result {
             array_expr,
             negated,
         } => {
-            let template = if *negated {
-                "$1 <> all($2)"
-            } else {
-                "$1 = any($2)"
-            };
-            Some(build::expr(template, &[expr, array_expr]))
+            let test = if *negated { "<> all" } else { "= any" };
+            Some(build::expr(&format!("$1 {test}($2)"), &[expr, array_expr]))
+        }
+        // DataFusion makes the same call, but would not let us coerce its arguments.
+        Expr::AnyOp {
+            left,
+            compare_op: BinaryOperator::Eq,
+            right,
+            is_some: _,
+        } if matches!(**right, Expr::Array(_)) && has_point(right) => {
+            Some(build::expr("array_has($1, $2)", &[right, left]))
         }
         // DataFusion gives `now()` no zone, and would take its UTC for the local time there.
         Expr::AtTimeZone {
@@ -75,17 +94,7 @@ pub(super) fn expression(expr: &mut Expr, added_nodes: &mut usize) -> Result {
         )),
         other if is_honoured(other) => None,
         other => return Err(unsupported(other)),
-    };
-    if let Some(rewritten) = rewritten {
-        *added_nodes += build::count_nodes(&rewritten).saturating_sub(build::count_nodes(expr));
-        if *added_nodes > build::ADDED_NODES_MAX {
-            return Err(Refusal::new(
-                "the calls are nested too deeply: compute a part in a subquery",
-            ));
-        }
-        *expr = rewritten;
-    }
-    Ok(())
+    })
 }
 
 /// Returns true if DataFusion honours all fields of an expression, or refuses them by name.
@@ -156,12 +165,13 @@ fn digits(expr: &Expr) -> Option<&str> {
     }
 }
 
+fn has_point(operand: &Expr) -> bool {
+    build::has_expr(operand, |part| {
+        digits(part).is_some_and(|digits| digits.contains('.'))
+    })
+}
+
 fn binary(left: &Expr, operator: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
-    let has_point = |operand: &Expr| {
-        build::has_expr(operand, |part| {
-            digits(part).is_some_and(|digits| digits.contains('.'))
-        })
-    };
     let template = match operator {
         // As a decimal, `1.0 / 3000000` would have five places, all of them 0.
         BinaryOperator::Divide | BinaryOperator::DuckIntegerDivide

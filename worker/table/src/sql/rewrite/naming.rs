@@ -169,6 +169,12 @@ fn derived_name(expr: &Expr) -> String {
             *part = Expr::clone(inner);
         } else if is_lookup(part) {
             *part = build::text("lookup");
+        } else if let Expr::Subquery(query) = &*part
+            && let Some(select) = query.body.as_select()
+            && let [SelectItem::UnnamedExpr(item)] = select.projection.as_slice()
+            && item.to_string().eq_ignore_ascii_case("count(*)")
+        {
+            *part = item.clone();
         }
     });
     uncast.to_string()

@@ -10,10 +10,10 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::Fields;
-use datafusion::common::{DFSchemaRef, DataFusionError, Result};
+use datafusion::common::{DFSchemaRef, DataFusionError, Result, plan_err};
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, Cte, Expr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr,
-    Statement, TableFactor, TableWithJoins, VisitMut, VisitorMut, With,
+    AccessExpr, Cte, Distinct, Expr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem,
+    SetExpr, Statement, TableFactor, TableWithJoins, VisitMut, VisitorMut, With,
 };
 
 use super::summarize::{SUMMARIZED, summarize};
@@ -77,8 +77,9 @@ impl VisitorMut for Scopes<'_> {
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
         self.order_by_all(query);
-        let rewritten = self.body(&mut query.body, &mut query.order_by);
-        self.resolve_sort_keys(query);
+        let rewritten = self
+            .body(&mut query.body, &mut query.order_by)
+            .and_then(|()| self.resolve_sort_keys(query));
         query.with = self.common.pop().flatten();
         rewritten.map_or_else(ControlFlow::Break, ControlFlow::Continue)
     }
@@ -162,14 +163,34 @@ impl Scopes<'_> {
         select.having = having;
     }
 
-    fn resolve_sort_keys(&self, query: &mut Query) {
-        let SetExpr::Select(typed) = query.body.as_ref() else {
-            return;
-        };
+    fn resolve_sort_keys(&self, query: &mut Query) -> Result<()> {
+        if let Some(sorted) = self.with_sort_keys(query) {
+            *query.body = SetExpr::Query(Box::new(sorted));
+            query.order_by = None;
+            return Ok(());
+        }
+
+        let is_distinct = |select: &Select| matches!(select.distinct, Some(Distinct::Distinct));
+        if query.body.as_select().is_some_and(is_distinct) {
+            let mut all_rows = query.clone();
+            if let SetExpr::Select(select) = all_rows.body.as_mut() {
+                select.distinct = None;
+            }
+            if self.with_sort_keys(&all_rows).is_some() {
+                return plan_err!(
+                    "in the `order by` of this `select distinct`, a name means both a column and \
+                     a result: give the result another name with `as`, and sort by results"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the query with its misread sort keys as items, if it has some and is valid so.
+    fn with_sort_keys(&self, query: &Query) -> Option<Query> {
+        let typed = query.body.as_select()?;
         let is_column = |name: &str| self.may_have_column(typed, name);
-        let Some(mut sorted) = shadowed::select_sort_keys(query, &is_column) else {
-            return;
-        };
+        let mut sorted = shadowed::select_sort_keys(query, &is_column)?;
         if let (SetExpr::Select(select), 0) = (sorted.body.as_mut(), self.open_expressions) {
             self.inline_aliases(select);
         }
@@ -180,10 +201,7 @@ impl Scopes<'_> {
         if let SetExpr::Select(select) = trial.body.as_mut() {
             select.selection = None;
         }
-        if self.columns_of(trial).is_ok() {
-            *query.body = SetExpr::Query(Box::new(sorted));
-            query.order_by = None;
-        }
+        self.columns_of(trial).is_ok().then_some(sorted)
     }
 
     /// The parser takes `all` for a column. It stays one if there is such a column.
