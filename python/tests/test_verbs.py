@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import random
 import subprocess
 import sys
 import tracemalloc
 from collections import Counter
 from pathlib import Path
+from threading import Thread
 from typing import Any
 
 import pandas
@@ -148,3 +150,34 @@ def test_result_is_an_input_also_without_rows(cluster: vivat.Cluster) -> None:
         result = cluster.sql("select count(*) as n, sum(days) as days from late", late=nothing)
     assert result.records() == [{"n": 0, "days": None}]
     cluster.remove("verbs-out")
+
+
+def test_result_whose_lines_name_files_still_stands_for_them(cluster: vivat.Cluster) -> None:
+    Path("a.txt").write_text("ant\n")
+    names = cluster.items(["a.txt"]).save("vivat://verbs-names")
+    with pytest.warns(vivat.Remark, match="names an input, like a.txt"):
+        assert cluster.files(names).collect(reducers=1) == ["ant"]
+    Path("a.txt").unlink()
+    assert cluster.files(names).collect(reducers=1) == ["a.txt"]
+    cluster.remove("verbs-names")
+
+
+def test_first_record_of_a_text_result_is_no_header(cluster: vivat.Cluster) -> None:
+    Path("a.txt").write_text("ant bee\n")
+    words = cluster.run("word-count", "a.txt", reducers=1)
+    assert cluster.sql("select count(*) as n from words", words=words).records() == [{"n": 2}]
+    with pytest.raises(vivat.UsageError, match="rows needs a header"):
+        cluster.rows(words)
+
+
+def test_join_of_texts_with_numbers_warns(cluster: vivat.Cluster) -> None:
+    numbers = cluster.items([1])
+    with pytest.warns(vivat.Remark, match="text on one side only"):
+        assert numbers.key_by(str).join(numbers.key_by(int)).collect() == []
+
+
+def test_take_reads_a_pipe_once() -> None:
+    os.mkfifo("pipe")
+    text = "".join(f"{number:300}\n" for number in range(10))
+    Thread(target=Path("pipe").write_text, args=[text], daemon=True).start()
+    assert vivat.files("pipe", split_size="2KiB", reducers=1).map(int).take(9) == list(range(9))

@@ -17,11 +17,12 @@ from vivat.each_file import Files, run_each
 from vivat.errors import Conflict, NotFound, UsageError, VivatError, usage
 from vivat.flow import Flow
 from vivat.job import Job, has_failed_inputs
+from vivat.pieces import READING
 from vivat.plan import Plan
 from vivat.progress import Progress
 from vivat.queries import names_table
 from vivat.result import Result, format_in, writes_table, written_to
-from vivat.result_inputs import place_of, queried, refuse_copies
+from vivat.result_inputs import listed_inputs, place_of, queried, refuse_copies, refuse_lines
 from vivat.saved import Saved, suffix_of
 from vivat.written import KINDS, Parquet, Table, input_of
 
@@ -265,7 +266,10 @@ class Cluster:
         """Returns a flow over the rows of tables such as CSV files. Each row is a dict."""
         if isinstance(inputs, Saved) and inputs.is_table:
             options = {"format": inputs.format, **options}
-        return self._flow(inputs, options, python, Plan(source="rows"))
+        flow = self._flow(inputs, options, python, Plan(source="rows"))
+        if options.keys().isdisjoint(READING):
+            refuse_lines(flow._inputs)
+        return flow
 
     def table(
         self, inputs: Any, *, python: str | None = None, **options: Any
@@ -425,6 +429,8 @@ def _format(program: Path) -> str | None:
 
 
 def _names(inputs: Any) -> list[str]:
+    if isinstance(inputs, Result) and (listed := listed_inputs(inputs)):
+        return listed
     one = isinstance(inputs, (str, os.PathLike, Result))
     return [
         place_of(name) if isinstance(name, Result) else os.fspath(name)

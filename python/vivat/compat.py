@@ -18,6 +18,7 @@ COUNTERS = {
     ("generators", "others"): ("random", "generators"),
     ("remarks", "tab-in-field"): ("records", "with a tab in a field"),
     ("remarks", "changed-record"): ("records", "changed after their yield"),
+    ("remarks", "key-types"): ("joins", "with keys of two types"),
 }
 _RESERVED = frozenset(COUNTERS.values())
 

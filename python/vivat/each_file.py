@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Callable, NoReturn
 
@@ -32,6 +32,9 @@ class Files(Result):
         if "://" in folder:
             raise usage(f"{folder} is not a local folder", "Cluster.fetch(place, folder) copies it")
         return files_of(Path(folder), "**/*")
+
+    def _plain_lines(self) -> Iterator[str]:
+        return iter(())
 
 
 def _no_lines() -> NoReturn:

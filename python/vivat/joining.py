@@ -9,6 +9,7 @@ from tempfile import SpooledTemporaryFile
 from typing import Any, Callable
 
 from vivat import codec
+from vivat.counters import add_detail
 from vivat.heartbeat import counted
 from vivat.keys import canonical
 from vivat.shuffles import Grouping, together
@@ -34,6 +35,10 @@ def _has_nan(key: Any) -> bool:
     return any(map(_has_nan, key)) if isinstance(key, tuple) else bool(key != key)
 
 
+def _text_parts(key: Any) -> Any:
+    return tuple(map(_text_parts, key)) if isinstance(key, tuple) else isinstance(key, str)
+
+
 class Lookup:
     """Joins records with a small right side, which each task gets whole."""
 
@@ -47,10 +52,20 @@ class Lookup:
         if self._lines:
             self._load()
         key_of, matches_of, unmatched = self._key_of, self._matches.get, self._unmatched
+        key = None
         for record in counted(records):
             key = key_of(record)
             for match in matches_of(key, unmatched):
                 yield key, (record, match)
+        self._check_type(key)
+
+    def _check_type(self, key: Any) -> None:
+        """Reports a left key whose type matches no right key. One key is enough to tell."""
+        is_missing = _has_nan(key) or None in (key if isinstance(key, tuple) else (key,))
+        if is_missing or not self._matches:
+            return
+        if _text_parts(key) not in map(_text_parts, self._matches):
+            add_detail("remarks", "key-types")
 
     def _load(self) -> None:
         matches: dict[Any, list[Any]] = {}

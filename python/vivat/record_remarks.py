@@ -23,6 +23,10 @@ _TEXTS = {
         "a generator has changed a dict or list that it had yielded, so {:,} of the records may "
         "have the values of a later one; yield a copy, like dict(row)"
     ),
+    "key-types": (
+        'a key of a join is text on one side only, and "1" does not match 1; vivat.rows gives '
+        "texts, so read with vivat.table, or convert the key in key_by"
+    ),
 }
 
 

@@ -102,6 +102,10 @@ class Result:
             with self._source() as lines:
                 one_file.warn_of_json(Path(output), next(iter(lines), b""))
 
+    def _plain_lines(self) -> Iterator[str]:
+        """Yields the lines of a result that is no table, if its first ones are cheap to get."""
+        return iter(()) if self.is_table else self.lines()
+
     def _format(self) -> str:
         return "csv" if self.is_table else "text"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import re
 import warnings
@@ -19,6 +20,9 @@ from vivat.schemas import has_schema
 from vivat.texts import csv_lines
 
 _UNKNOWN_COLUMN = re.compile(r"there is no column `(?:\w+\.)?([^`]+)`")
+_URL = re.compile(r"[a-z][a-z0-9]*://\S+")
+# Names are passed on a command line, which cannot be longer.
+_NAMES_BYTES_MAX = 2 << 20
 
 
 class Place(str):
@@ -43,6 +47,44 @@ def place_of(result: Result) -> Place:
             file.writelines(result._bytes())
     place.result = result
     return place
+
+
+def listed_inputs(result: Result) -> list[str]:
+    """Returns the lines of a result if each names an input. Release 0.4.0 read those inputs."""
+    names, size = [], 0
+    for line in result._plain_lines():
+        size += len(line)
+        if size > _NAMES_BYTES_MAX or not _names_input(line):
+            return []
+        names.append(line)
+    if names:
+        text = (
+            f"each line of the result names an input, like {names[0]}, so those inputs are read; "
+            "pass result.lines() to say so, or use vivat.items(result) for the lines themselves"
+        )
+        warnings.warn(Remark(text, "result-of-names"), stacklevel=user_depth())
+    return names
+
+
+def _names_input(line: str) -> bool:
+    if _URL.fullmatch(line) or os.path.exists(line):
+        return True
+    return "\0" not in line and any(glob.iglob(line))
+
+
+def lacks_header(result: Result) -> bool:
+    """Returns true if a reader of tables could take a result's first record for a header."""
+    first = next(result._plain_lines(), None)
+    return first is not None and not first.startswith('{"')
+
+
+def refuse_lines(names: Iterable[str]) -> None:
+    """Refuses results as the input of `rows` if they would lose their first record."""
+    if any(isinstance(name, Place) and lacks_header(name.result) for name in names):
+        raise usage(
+            "the result has lines of text, and rows needs a header",
+            'save it with format="csv", or read it with vivat.files or vivat.table',
+        )
 
 
 def refuse_copies(names: Iterable[str]) -> None:

@@ -100,6 +100,11 @@ class Saved(Result):
                 header = _header_of(data)
             yield from lines
 
+    def _plain_lines(self) -> Iterator[str]:
+        # Remote files are fetched all at once.
+        is_remote = "://" in self.place.removeprefix("file://")
+        return iter(()) if is_remote else super()._plain_lines()
+
     def _format(self) -> str:
         return self.format.replace("txt", "text")
 

@@ -6,11 +6,13 @@ runs only some of its inputs, and lists the others. Further jobs run more, until
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import replace
 from itertools import groupby
 from operator import itemgetter
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from vivat import sinks
@@ -38,10 +40,15 @@ def taken(flow: Flow[Any], number: int, options: Mapping[str, Any]) -> list[Any]
 
     with cleaning_up(), ExitStack() as stack:
         flow = Staging(stack, options).resolved(flow)
-        # A key names one job.
-        if flow._plan.steps or not flow._plan.operations or flow._options.get("key") or not number:
+        if flow._plan.steps or not flow._plan.operations or _allows_one_job(flow) or not number:
             return _from_all_inputs(flow, number)
         return _from_first_inputs(_lazy(flow), number)
+
+
+def _allows_one_job(flow: Flow[Any]) -> bool:
+    """Returns true if the flow has a key, which names one job, or a pipe, which is read once."""
+    paths = (Path(name) for name in flow._inputs if os.path.exists(name))
+    return bool(flow._options.get("key")) or any(path.is_fifo() for path in paths)
 
 
 def _from_all_inputs(flow: Flow[Any], number: int) -> list[Any]:

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any
 from vivat.errors import UsageError
 from vivat.frames import has_labels
 from vivat.result import Result
-from vivat.result_inputs import place_of
+from vivat.result_inputs import lacks_header, place_of
+from vivat.saved import Saved
 
 if TYPE_CHECKING:
     import pandas
@@ -108,7 +109,9 @@ def input_of(table: Any, spare: Path) -> str:
     if isinstance(table, (str, os.PathLike)):
         return str(os.fspath(table))
     if isinstance(table, Result):
-        return place_of(table)
+        if isinstance(table, Saved) or not lacks_header(table):
+            return place_of(table)
+        table = table.arrow()
     if hasattr(table, "write_parquet"):
         table.write_parquet(spare)
     elif hasattr(table, "to_parquet"):
