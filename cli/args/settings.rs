@@ -92,6 +92,10 @@ pub struct JobArgs {
     )]
     #[serde(rename = "max-attempts", alias = "max_attempts")]
     pub attempts_max: u8,
+    /// Run at most this many tasks at once; turns --speculation off unless that is given
+    #[arg(long = "max-running", value_name = "N")]
+    #[serde(rename = "max-running", alias = "max_running")]
+    pub running_max: Option<u32>,
     /// How many bad records the whole job may skip; a record is bad when the program fails on it
     /// twice
     #[arg(long = "skip-bad-records", value_name = "N", default_value_t = 0)]

@@ -44,6 +44,7 @@ pub(super) fn for_each(flag: Arg) -> Arg {
         ),
         "split_size" => flag.help("Small files share a task up to this size; no file is divided"),
         "attempts_max" => flag.help("Run the command at most this often for a file that fails"),
+        "running_max" => flag.help("Run at most this many commands at once"),
         "speculation" => flag.hide_default_value(true).help(
             "Whether a slow task may get a second attempt, which runs its commands again \
              [default: off]",

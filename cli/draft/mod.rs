@@ -123,10 +123,8 @@ impl Draft {
         let steps = steps(&file.step, &params, &settings, given);
         let steps = steps.map_err(|failure| inputs::with_input(failure, &typed_inputs))?;
         settings.name.get_or_insert_with(|| name_of(&steps));
-        // A command that takes longer for some files is no straggler, and should run only once.
         let is_asked = given.is_set("speculation") || file.has_key("speculation");
-        settings.speculation &=
-            is_asked || !settings.keep_going && !steps.iter().any(query::is_each);
+        settings.speculation &= is_asked || task_flags::has_backups_by_default(&steps, &settings);
         let typed_inputs = typed_inputs?;
         let submission = inputs::submission(&steps, &typed_inputs);
         let mut inputs = inputs::locations(&typed_inputs, directory)?;

@@ -1,12 +1,13 @@
-//! Turns `--reducers 0`, `--keep-going`, `--reuse` and `--needs` into settings of steps, and
-//! refuses them where they would have no effect.
+//! Turns `--reducers 0`, `--keep-going`, `--reuse`, `--needs` and `--max-running` into settings of
+//! steps, and refuses them where they would have no effect.
 
 use vivat_exec::COMMAND;
 use vivat_shared::job::{StepInput, StepSpec};
 use vivat_shared::reading::PREFIX;
 use vivat_shared::stage;
 use vivat_shared::task_settings::{
-    FILES, KEEP_GOING, KEEP_OTHERS, NEEDS, PARTS, RESULTS, REUSE, is_map_only, names_results,
+    FILES, KEEP_GOING, KEEP_OTHERS, NEEDS, PARTS, RESULTS, REUSE, RUNNING_MAX, is_map_only,
+    names_results,
 };
 use vivat_view::failure::Failure;
 use vivat_view::query::{self, is_each};
@@ -52,6 +53,9 @@ fn needs_shuffle(step: &StepSpec) -> Failure {
 pub fn apply(steps: &mut Vec<StepSpec>, flags: &JobArgs) -> Result<(), Failure> {
     if flags.keep_going {
         keep_going(steps)?;
+    }
+    if let Some(limit) = flags.running_max {
+        limit_running(steps, limit)?;
     }
     let count = steps.len();
     for (place, step) in steps.iter_mut().enumerate() {
@@ -100,6 +104,23 @@ pub fn apply(steps: &mut Vec<StepSpec>, flags: &JobArgs) -> Result<(), Failure> 
         _ => {}
     }
     Ok(())
+}
+
+fn limit_running(steps: &mut [StepSpec], limit: u32) -> Result<(), Failure> {
+    if limit == 0 {
+        return Err(Failure::usage("--max-running must be at least 1")
+            .hint("leave it out to use all slots"));
+    }
+    for step in steps {
+        set(step, RUNNING_MAX, &limit.to_string());
+    }
+    Ok(())
+}
+
+/// Returns true if a job gets backups although nobody has asked for them. A command that takes
+/// longer for some files is no straggler, and a service with a limit should not be called twice.
+pub fn has_backups_by_default(steps: &[StepSpec], flags: &JobArgs) -> bool {
+    !flags.keep_going && flags.running_max.is_none() && !steps.iter().any(is_each)
 }
 
 fn set(step: &mut StepSpec, name: &str, value: &str) {

@@ -43,6 +43,7 @@ fn job_that_is_written_as_a_file_and_as_a_command_is_the_same_job() {
         "--output=out",
         "--reducers=7",
         "--priority=80",
+        "--max-running=3",
         "--name=by team",
         "--speculation=off",
         "--overwrite",

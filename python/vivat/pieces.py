@@ -23,7 +23,10 @@ READING = (
     *("comment_lines", "log_pattern"),
 )
 # The other options that the first job takes.
-_SHARED = ("python", "requirements", "keep_going", "max_attempts", "priority", "progress")
+_SHARED = (
+    *("python", "requirements", "keep_going"),
+    *("max_attempts", "max_running", "priority", "progress"),
+)
 
 _PIECES_MIN = 64
 _PIECES_PER_SLOT = 2

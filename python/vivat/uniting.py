@@ -13,20 +13,38 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Callable
 
 from vivat import sinks, texts
 from vivat.command import this_host
 from vivat.errors import FunctionFailed, JobFailed
 from vivat.outputs import files_of
 from vivat.saved import decompressed
-from vivat.schemas import is_uniform, noted_header, number_of
+from vivat.schemas import is_unconfirmed, is_uniform, noted_header, number_of
 
 if TYPE_CHECKING:
     from vivat.cluster import Cluster
+    from vivat.result import Result
 
 # What the second job must share with the first to run at all.
-_KEPT_OPTIONS = ("python", "requirements", "priority", "progress")
+_KEPT_OPTIONS = ("python", "requirements", "max_running", "priority", "progress")
+
+
+def confirmed(first: Result, run_again: Callable[[], Result]) -> Result:
+    """Runs a flow once more if reused files may have columns that a changed input has lost.
+
+    That job knows the new schemas. It runs only the inputs of files that no longer fit them.
+    """
+    if not is_unconfirmed(first.job):
+        return first
+    second = run_again()
+    if not second.job["input_counts"]["succeeded"]:
+        return first
+    counters = second.job["counters"]
+    for name, amount in first.job["counters"].items():
+        if name.startswith("python."):
+            counters[name] = counters.get(name, 0) + amount
+    return second
 
 
 def unite(

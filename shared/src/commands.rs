@@ -77,6 +77,11 @@ pub fn refuses_environment(labels: &BTreeMap<String, String>, step: &StepSpec) -
 pub const EACH_PROGRAM: &str = "each";
 /// The parameter of `each` that says in which form one process gets all inputs.
 pub const SERVES: &str = "serves";
+/// The parameter of `each` with the ending of the one result that it names after each input.
+pub const SUFFIX: &str = "suffix";
+/// Says that a mapper reads rows, so only rows that cannot be read are bad records. It is an
+/// environment variable, because workers of earlier releases refuse unknown parameters.
+pub const READS_ROWS: &str = "env.VIVAT_READS_ROWS";
 
 /// Returns true if a step runs the commands of users.
 #[must_use]
@@ -92,6 +97,17 @@ pub fn reads_batches(step: &StepSpec) -> bool {
             .parameters
             .get(SERVES)
             .is_some_and(|form| form == "batches")
+}
+
+/// Returns true if a step saves the records of each input in a file that other jobs will read.
+#[must_use]
+pub fn saves_records(step: &StepSpec) -> bool {
+    step.program == EACH_PROGRAM
+        && step.parameters.contains_key(SERVES)
+        && step
+            .parameters
+            .get(SUFFIX)
+            .is_some_and(|suffix| !suffix.is_empty())
 }
 
 /// Returns true if a worker with these labels runs the program.

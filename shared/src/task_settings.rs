@@ -1,8 +1,10 @@
-//! Settings that say how the tasks of a step run. They travel among its parameters, but the worker
-//! obeys them, and programs never see them.
+//! Settings that say how the tasks of a step run. They travel among its parameters, but workers
+//! and masters obey them, and programs never see them.
 //!
 //! A step without a shuffle is one [stage](crate::stage) whose tasks run the program over one input
 //! after another.
+
+use std::num::NonZeroU32;
 
 use crate::job::{JobSpec, StepSpec};
 
@@ -30,9 +32,11 @@ pub const BY_NAME: &str = "name";
 /// The inputs are the files of the job's own output, and each result takes over the record of the
 /// file that it replaces. Files stay if the value is the number of their schema.
 pub const AMEND: &str = "task.amend";
+/// Masters grant at most this many attempts of the step at once.
+pub const RUNNING_MAX: &str = "task.max-running";
 
 /// The names of all these settings.
-pub const NAMES: [&str; 8] = [
+pub const NAMES: [&str; 9] = [
     RESULTS,
     KEEP_GOING,
     REUSE,
@@ -41,12 +45,19 @@ pub const NAMES: [&str; 8] = [
     NEEDS,
     KNOWN_BY,
     AMEND,
+    RUNNING_MAX,
 ];
 
 /// Returns true if a step has a setting.
 #[must_use]
 pub fn has(step: &StepSpec, setting: &str) -> bool {
     step.parameters.contains_key(setting)
+}
+
+/// Returns the [`RUNNING_MAX`] of a step.
+#[must_use]
+pub fn running_max(step: &StepSpec) -> Option<NonZeroU32> {
+    step.parameters.get(RUNNING_MAX)?.parse().ok()
 }
 
 /// Returns true if a step has no shuffle, and is not a query.

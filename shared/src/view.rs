@@ -138,11 +138,13 @@ pub enum WaitReason {
     OutsideHours,
     /// No worker has what its tasks need.
     NoResources,
+    /// The job has as many attempts as its own limit allows.
+    RunningLimit,
 }
 
 impl WaitReason {
     /// All reasons.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::NoWorkers,
         Self::NoWorkerSeesPaths,
         Self::AllDraining,
@@ -151,6 +153,7 @@ impl WaitReason {
         Self::InputAway,
         Self::OutsideHours,
         Self::NoResources,
+        Self::RunningLimit,
     ];
 
     /// Returns the reason with this word; `None` if only a later release knows it.
@@ -184,6 +187,9 @@ impl WaitReason {
             Self::NoResources => {
                 "start a worker with enough --slots and --resources, or lower --needs"
             }
+            Self::RunningLimit => {
+                "the next task begins when one ends; --max-running sets the limit"
+            }
             Self::OutsideHours => {
                 "`vivat node show WORKER` shows the hours of a worker; or start one that works now"
             }
@@ -202,6 +208,7 @@ impl WaitReason {
             Self::InputAway => "WAITING_FOR_INPUT",
             Self::OutsideHours => "WAITING_FOR_WORKING_HOURS",
             Self::NoResources => "WAITING_FOR_RESOURCES",
+            Self::RunningLimit => "WAITING_FOR_OWN_TASKS",
         }
     }
 }

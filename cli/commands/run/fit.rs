@@ -6,7 +6,7 @@ use vivat_master::Level;
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::features::{Features, LACKS_TABLES, needs_tables};
 use vivat_shared::resources::Resources;
-use vivat_shared::task_settings::EARLIER;
+use vivat_shared::task_settings::{self, EARLIER, RUNNING_MAX};
 use vivat_view::failure::{Failure, exit};
 
 use crate::app::App;
@@ -74,6 +74,31 @@ pub async fn fit_to_cluster(app: &App, draft: &mut Draft) -> Result<(), Failure>
     let are_older = live.peek().is_some() && !live.any(knows);
     if are_older || cluster.level < Level::V0_3.0 {
         draft.use_text_programs();
+    }
+    Ok(())
+}
+
+/// Refuses `--max-running` while an older master may lead, because that would ignore it.
+///
+/// # Errors
+///
+/// Also if there is no leader.
+pub async fn check_running_limit(client: &LeaderClient, draft: &Draft) -> Result<(), Failure> {
+    let has_limit = draft
+        .steps
+        .iter()
+        .any(|step| task_settings::has(step, RUNNING_MAX));
+    if !has_limit {
+        return Ok(());
+    }
+
+    // This waits for a leader to open. Before that, a new cluster has not raised its level.
+    client.list_workers_briefly().await?;
+    if client.cluster_status().await?.level < Level::V0_5.0 {
+        let needs = Level::V0_5.needs();
+        let message = format!("--max-running needs vivat {needs} or later on every master");
+        return Err(Failure::usage(message)
+            .hint("upgrade them: `vivat cluster status` shows their versions"));
     }
     Ok(())
 }

@@ -11,9 +11,9 @@ use vivat_view::failure::Failure;
 use vivat_view::quantity::TimeSpan;
 
 use super::fetch::{Fetch, until_fetched};
-use super::fit::fit_to_cluster;
-use super::hidden::note_hidden;
+use super::fit::{check_running_limit, fit_to_cluster};
 use super::input_names;
+use super::remarks::note_early;
 use super::upload::{UploadScope, upload};
 use crate::app::App;
 use crate::app::progress::Progress;
@@ -43,7 +43,7 @@ pub async fn submit_as(
     timeout: Option<TimeSpan>,
 ) -> Result<(), Failure> {
     let client = app.client()?;
-    note_hidden(app, &mut draft);
+    note_early(app, &mut draft);
     let is_file = |path: &&Path| !piped::is_piped(path);
     let files: Vec<&Path> = draft.files_of_this_host().filter(is_file).collect();
     let needs_upload = needs_upload(&client, &files).await?;
@@ -96,6 +96,7 @@ pub async fn upload_and_submit(
     needs_upload: bool,
     waits: bool,
 ) -> Result<(Submitted, Option<Fetch>), Failure> {
+    check_running_limit(client, draft).await?;
     let in_place = if needs_upload {
         paths_in_place(client, draft).await?
     } else {
@@ -160,6 +161,7 @@ pub async fn submit_draft(
     draft: &Draft,
     spec: &JobSpec,
 ) -> Result<Submitted, Failure> {
+    check_running_limit(client, draft).await?;
     let mut uploads = Uploads::new(draft.key.as_deref());
     let submitted = send(client, &mut uploads, draft, spec).await;
     uploads.release(client, submitted.is_ok()).await;

@@ -10,7 +10,7 @@ use vivat_shared::job::{
 use vivat_shared::notify::Notify;
 use vivat_shared::reading::{PREFIX, Reading};
 use vivat_shared::submission::{Submission, SubmittedStep};
-use vivat_shared::task_settings::{KEEP_GOING, KEEP_OTHERS, NEEDS, REUSE};
+use vivat_shared::task_settings::{KEEP_GOING, KEEP_OTHERS, NEEDS, REUSE, running_max};
 
 use crate::quantity::{ByteSize, TimeSpan};
 
@@ -106,17 +106,6 @@ fn inputs(spec: &JobSpec, typed: &Submission) -> Vec<String> {
 fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
     let number = |number: u64| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
     let mut settings = reading(spec);
-    let output = match &spec.output {
-        OutputLocation::Directory { path, .. } if is_temporary_result(path) => None,
-        OutputLocation::Directory {
-            path, visibility, ..
-        } => Some(match visibility {
-            Visibility::Everyone => format!("file://{path}"),
-            Visibility::Host(_) => path.clone(),
-        }),
-        OutputLocation::Dataset { name } => name.as_ref().map(|name| format!("vivat://{name}")),
-        OutputLocation::Objects { url } => Some(url.clone()),
-    };
     let last = spec.steps.iter().rfind(|step| has_reducers(step));
     let reducers = last.map_or(REDUCERS_DEFAULT, |it| it.reducers);
     let notify = spec.notify.as_ref().map(|notify| match notify {
@@ -128,12 +117,14 @@ fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
     let timeout = spec.timeout_ms.map(|ms| format!("{ms}ms"));
     let first = |name: &str| spec.steps.first()?.parameters.get(name).cloned();
     let switch = |name| first(name).map(|_| Value::Boolean(true));
+    let limit = spec.steps.first().and_then(running_max);
     let others = [
         ("keep-going", switch(KEEP_GOING)),
         ("reuse", switch(REUSE)),
         ("keep-others", switch(KEEP_OTHERS)),
         ("needs", first(NEEDS).map(Value::String)),
-        ("output", output.map(Value::String)),
+        ("max-running", limit.map(|limit| number(limit.get().into()))),
+        ("output", output(spec).map(Value::String)),
         ("size-hint", spec.size_hint_bytes.map(number)),
         (
             "reducers",
@@ -170,6 +161,21 @@ fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
     let others = others.into_iter();
     settings.extend(others.filter_map(|(key, value)| Some((key, value?))));
     settings
+}
+
+/// Returns the output as it must be typed, if the user has chosen one.
+fn output(spec: &JobSpec) -> Option<String> {
+    match &spec.output {
+        OutputLocation::Directory { path, .. } if is_temporary_result(path) => None,
+        OutputLocation::Directory {
+            path, visibility, ..
+        } => Some(match visibility {
+            Visibility::Everyone => format!("file://{path}"),
+            Visibility::Host(_) => path.clone(),
+        }),
+        OutputLocation::Dataset { name } => name.as_ref().map(|name| format!("vivat://{name}")),
+        OutputLocation::Objects { url } => Some(url.clone()),
+    }
 }
 
 /// Returns how the input is written. These settings travel among the parameters of the steps.

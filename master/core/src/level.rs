@@ -40,6 +40,7 @@
 //! | 4 | 0.5.0 | reports and submissions have details; the user's counters have their own bound |
 //! | 4 | 0.5.0 | a job keeps why its attempts were killed and its plans discarded |
 //! | 4 | 0.5.0 | a new plan and a retry keep finished stages; a plan may be a survey |
+//! | 4 | 0.5.0 | a job may limit its granted attempts |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

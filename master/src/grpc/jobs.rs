@@ -236,7 +236,8 @@ impl JobService for Services {
             .read_job(&caller, job, |state, liveness| {
                 let queues = view::explain_queues(state, &caller, job, &running);
                 let reason = view::wait_reason(state, job, liveness)
-                    .or(queues.is_behind_others.then_some(WaitReason::SlotsBusy));
+                    .or(queues.is_behind_others.then_some(WaitReason::SlotsBusy))
+                    .or(view::is_at_limit(state, job).then_some(WaitReason::RunningLimit));
                 Some(v1::ExplainJobResponse {
                     reason: reason.as_ref().map_or("", WaitReason::word).to_owned(),
                     lines: [queues.lines, view::explain(state, job, liveness)].concat(),

@@ -383,6 +383,10 @@ pub struct Schemas {
     /// The sum of their squares.
     #[prost(uint64, tag = "4")]
     pub squares: u64,
+    /// Reused results that were converted to fit an input which has now run again.
+    #[prost(uint64, optional, tag = "5")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unconfirmed: Option<u64>,
 }
 
 impl Detail for Schemas {

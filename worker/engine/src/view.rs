@@ -99,6 +99,11 @@ impl<'v> Columns<'v> {
         })
     }
 
+    /// Returns the columns that the records of the file have.
+    pub fn own(&self) -> Option<&CsvHeader> {
+        self.own.as_ref().or(self.file.as_ref())
+    }
+
     /// Returns the columns that the program sees.
     pub fn seen(&self) -> Option<&CsvHeader> {
         self.seen.as_ref().or(self.file.as_ref())
@@ -117,7 +122,7 @@ pub(crate) fn mapper<'t, P: Program>(
         None => None,
     };
     let united = columns.own.as_ref().zip(columns.file.as_ref());
-    let own = columns.own.as_ref().or(columns.file.as_ref());
+    let own = columns.own();
     // Only CSV has a header row. In other formats, a record that looks like one is data.
     let repeatable = own.filter(|_| reading.table == TableFormat::Csv);
     let unchecked = repeatable.filter(|_| context.split_offset == 0 && !reading.as_is);

@@ -126,7 +126,8 @@ fn verify(state: &State, grant: Grant) -> Result<(), Rejection> {
     };
     let idle = active.wants(task.kind) && active.table(task).is_some_and(takes);
     let fetchable = task.kind != TaskKind::Reduce || active.round().may_fetch();
-    if !idle || !fetchable || !may_hold(state, job, task, holder) {
+    let is_at_limit = state.level() >= Level::V0_5 && job.grants_left(task.kind) == 0;
+    if !idle || !fetchable || is_at_limit || !may_hold(state, job, task, holder) {
         return Err(Rejection::NotGrantable(task));
     }
     let held_max = holder.held_max(state.level());

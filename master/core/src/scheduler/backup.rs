@@ -78,11 +78,18 @@ pub fn backups(state: &State, liveness: &LivenessView, age_ms: u64) -> Vec<Grant
     let mut candidates = candidates(state, &live, liveness, &stragglers);
     let may_share = state.level() >= Level::V0_2;
     let mut grants = Vec::new();
+    let mut grants_left = BTreeMap::new();
     for straggler in &stragglers {
         if room == 0 {
             break;
         }
-        if let Some(chosen) = choose(&mut candidates, straggler, may_share) {
+        let left = grants_left
+            .entry(straggler.job.id)
+            .or_insert_with(|| straggler.job.grants_left(straggler.task.kind));
+        if *left > 0
+            && let Some(chosen) = choose(&mut candidates, straggler, may_share)
+        {
+            *left -= 1;
             room -= 1;
             grants.push(Grant {
                 task: straggler.task,

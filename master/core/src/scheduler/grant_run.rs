@@ -48,8 +48,8 @@ pub(super) struct GrantRun<'a> {
     candidates: BTreeMap<(JobId, TaskKind), Candidates>,
     progress: BTreeMap<JobId, Progress>,
     grants: Vec<Grant>,
-    /// How many maps of each job were placed.
-    maps_placed: BTreeMap<JobId, u32>,
+    /// How many tasks of each job and kind were placed.
+    placed: BTreeMap<(JobId, TaskKind), u32>,
     /// Jobs whose control task was placed.
     controlled: BTreeSet<JobId>,
     age_ms: u64,
@@ -70,7 +70,7 @@ impl<'a> GrantRun<'a> {
             candidates: BTreeMap::new(),
             progress: BTreeMap::new(),
             grants: Vec::new(),
-            maps_placed: BTreeMap::new(),
+            placed: BTreeMap::new(),
             controlled: BTreeSet::new(),
             age_ms: age_ms.max(state.age_ms),
             limit,
@@ -161,10 +161,23 @@ impl<'a> GrantRun<'a> {
             Phase::Close => self.place_control(job, active, task(TaskKind::Close)),
             Phase::Commit => self.place_control(job, active, task(TaskKind::Commit)),
             Phase::Work => {
-                self.place_map(job, active)
-                    || (self.may_fetch(job, active) && self.place_reduce(job, active))
+                if self.is_below_limit(job, TaskKind::Map) && self.place_map(job, active) {
+                    return true;
+                }
+                self.is_below_limit(job, TaskKind::Reduce)
+                    && self.may_fetch(job, active)
+                    && self.place_reduce(job, active)
             }
         }
+    }
+
+    fn count_placed(&self, job: &Job, kind: TaskKind) -> u32 {
+        self.placed.get(&(job.id, kind)).copied().unwrap_or(0)
+    }
+
+    /// Returns true if the job's own limit allows another task, after what this run has placed.
+    fn is_below_limit(&self, job: &Job, kind: TaskKind) -> bool {
+        self.count_placed(job, kind) < job.grants_left(kind)
     }
 
     pub(super) fn place_control(&mut self, job: &'a Job, active: &'a Active, task: TaskId) -> bool {
@@ -284,7 +297,7 @@ impl<'a> GrantRun<'a> {
 
     /// Returns true if the round's reduces may be granted, after what this run has placed.
     fn may_fetch(&self, job: &Job, active: &Active) -> bool {
-        let placed = self.maps_placed.get(&job.id).copied().unwrap_or(0);
+        let placed = self.count_placed(job, TaskKind::Map);
         active.round().may_fetch_after(placed)
     }
 
@@ -377,9 +390,10 @@ impl<'a> GrantRun<'a> {
             return false;
         };
         self.capacities.take_place(at, want);
-        if want.task.kind == TaskKind::Map {
-            *self.maps_placed.entry(want.job.id).or_insert(0) += 1;
-        }
+        *self
+            .placed
+            .entry((want.job.id, want.task.kind))
+            .or_insert(0) += 1;
         self.grants.push(Grant {
             task: want.task,
             worker: self.capacities.worker(at).current(),
@@ -412,6 +426,11 @@ fn want_map<'a>(job: &'a Job, active: &Active, index: u32, progress: &Progress) 
 /// Both estimates of the duration are too high, so the lower one is used. The table's times include
 /// queueing on the worker. The job's elapsed time has only run time, but includes earlier rounds.
 fn per_slot(job: &Job, table: &TaskTable, kind: TaskKind) -> u32 {
+    // An attempt in a queue would use up the job's limit, and do nothing.
+    if job.running_max().is_some() {
+        return 1;
+    }
+
     let ahead = match table.median_ms() {
         None => 1,
         Some(held_ms) => {

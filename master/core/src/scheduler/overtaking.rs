@@ -83,13 +83,13 @@ fn claims(state: &State) -> Vec<Claim<'_>> {
         return Vec::new();
     }
     let first = |part: &OwnerUsage| {
-        let mut turns = part.turns.iter();
-        turns.find(|turn| turn.lane == Lane::Work).copied()
+        part.turns
+            .iter()
+            .filter(|turn| turn.lane == Lane::Work)
+            .filter_map(|turn| Claim::new(state.job(turn.job)?, *turn))
+            .find(|claim| claim.idle > 0)
     };
-    let turns = state.owners.parts().filter_map(first);
-    turns
-        .filter_map(|turn| Claim::new(state.job(turn.job)?, turn))
-        .collect()
+    state.owners.parts().filter_map(first).collect()
 }
 
 impl<'a> Claim<'a> {
@@ -109,7 +109,7 @@ impl<'a> Claim<'a> {
             job,
             turn,
             task,
-            idle: table.counts().idle,
+            idle: table.counts().idle.min(job.grants_left(kind)),
         })
     }
 

@@ -107,6 +107,7 @@ pub fn fill_spare_slots(
                 && let Some(job) = state.job(id)
                 && short_job(job).is_some()
                 && let Some(task) = next_task(state, job, age_ms)
+                && job.grants_left(task.kind) > 0
             {
                 searches += 1;
                 if let Some(place) = choose(state, &free, job, task) {

@@ -28,6 +28,7 @@ mod reported;
 mod resume;
 mod reuse;
 mod round;
+mod running_limit;
 mod shares;
 mod stages;
 mod tasks;

@@ -28,7 +28,7 @@ pub use tasks_waiting::tasks_waiting;
 pub use timeline::{
     PartitionSizes, TimelineFacts, clock_time_ms, elections, facts, inputs, leaders, timeline,
 };
-pub use waiting::{explain, wait_reason};
+pub use waiting::{explain, is_at_limit, wait_reason};
 pub use worker_queues::{QueueExplanation, explain_queues, waiting_on_workers};
 
 /// Returns one job; `None` if it is unknown or forgotten.

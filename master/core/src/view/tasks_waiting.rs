@@ -15,12 +15,18 @@ pub fn tasks_waiting(state: &State) -> u64 {
     let registered = || state.workers().filter(|worker| worker.is_registered());
     let hosts: BTreeSet<&HostIdentity> = registered().map(|worker| &worker.info.host).collect();
     let is_seen = |job: &&Job| job.host.as_ref().is_none_or(|host| hosts.contains(host));
-    let active = state.jobs().filter(is_seen).filter_map(Job::active);
-    let ready: u64 = active.map(ready_tasks).sum();
+    let ready: u64 = state.jobs().filter(is_seen).map(allowed_tasks).sum();
     // Attempts beyond a worker's slots queue on that worker. Control tasks and reduces that only
     // fetch count as if they had slots, so the result may be a little too low.
     let in_slots = |worker: &Worker| u64::from(worker.held().min(worker.info.slots));
     ready.saturating_sub(registered().map(in_slots).sum())
+}
+
+/// Returns how many of its ready tasks a job's own limit allows.
+fn allowed_tasks(job: &Job) -> u64 {
+    let ready = job.active().map_or(0, ready_tasks);
+    job.running_max()
+        .map_or(ready, |limit| ready.min(limit.get().into()))
 }
 
 /// Returns how many tasks of a job run or need nothing but a slot. A reduce needs the segments of

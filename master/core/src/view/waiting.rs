@@ -27,8 +27,20 @@ pub fn wait_reason(state: &State, job: JobId, liveness: &LivenessView) -> Option
     let active = job.active()?;
     let next = next_task(active)?;
     let reason = reason_of(state, job, active, next, liveness)?;
-    let runs = active.running > 0;
-    (reason != WaitReason::SlotsBusy || !runs).then_some(reason)
+    let is_working =
+        active.running > 0 && matches!(reason, WaitReason::SlotsBusy | WaitReason::RunningLimit);
+    (!is_working).then_some(reason)
+}
+
+/// Returns true if a job's own limit holds back its next task. Such a job runs as its user has
+/// asked, so [`wait_reason`] does not report it.
+#[must_use]
+pub fn is_at_limit(state: &State, job: JobId) -> bool {
+    state.job(job).is_some_and(|job| {
+        job.active()
+            .and_then(next_task)
+            .is_some_and(|next| job.grants_left(next.kind) == 0)
+    })
 }
 
 /// Returns one line for each constraint on the next attempt. Empty if the job is unknown.
@@ -87,6 +99,7 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
     let whose = job.owner.as_ref();
     let whose = whose.map_or_else(String::new, |owner| format!(" of {owner}"));
     lines.push(format!("jobs{whose} that come before it: {before}"));
+    lines.extend(running_limit(job, active));
     lines.extend(higher_priorities(state, job));
     lines.extend(away.then(|| return_wait(state, job, active, next)));
     let awaited = awaited(state, active, next, liveness);
@@ -97,6 +110,14 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
         None => "a worker has room: the task is about to start".to_owned(),
     });
     lines
+}
+
+/// Says how much of its own limit a job uses.
+fn running_limit(job: &Job, active: &Active) -> Option<String> {
+    let (running, limit) = (active.running, job.running_max()?);
+    Some(format!(
+        "attempts granted: {running} of {limit} (--max-running)"
+    ))
 }
 
 /// Says how many jobs of other owners come first because of their priority.
@@ -120,6 +141,9 @@ fn reason_of(
 ) -> Option<WaitReason> {
     if is_away(state, job, next) {
         return Some(WaitReason::InputAway);
+    }
+    if job.grants_left(next.kind) == 0 {
+        return Some(WaitReason::RunningLimit);
     }
     let awaits = || awaited(state, active, next, liveness).map(|_| WaitReason::InputAway);
     unmet(state, job, active, next, liveness).or_else(awaits)

@@ -283,6 +283,9 @@ impl World {
         if dice[2].is_multiple_of(4) {
             options.insert("speculation", "off");
         }
+        if dice[1] % 7 == 1 {
+            options.insert("running", "2");
+        }
         Self::step_options(&mut options, dice);
         options.insert(
             "attempts",

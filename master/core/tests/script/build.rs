@@ -25,6 +25,7 @@ use vivat_shared::stage::{
     self, Merging, PlanBasis, PlanIdentity, StageInput, StageSpec, StagedPlan,
 };
 use vivat_shared::submission::{Submission, SubmittedStep};
+use vivat_shared::task_settings::RUNNING_MAX;
 use vivat_shared::view::RELEASE_LABEL;
 
 type Options<'a> = BTreeMap<&'a str, &'a str>;
@@ -59,7 +60,7 @@ fn output(options: &Options<'_>) -> OutputLocation {
 
 /// Builds a specification. The options are `reducers`, `priority`, `attempts`, `timeout`, `host`,
 /// `output-host`, `steps`, `policy`, `inputs` (separated by commas), `dataset`, `overwrite`,
-/// `speculation`, `skip`, `program`, `setting` and `network`. For the steps see [`step`].
+/// `speculation`, `skip`, `program`, `setting`, `running` and `network`. For steps see [`step`].
 pub fn spec(options: &Options<'_>) -> JobSpec {
     let steps = number(options, "steps", 1);
     let host = options.get("host");
@@ -114,11 +115,14 @@ fn step(options: &Options<'_>, at: usize) -> StepSpec {
     let network = network.map(|asks| ("network".to_owned(), (*asks).to_owned()));
     let setting = options.get("setting");
     let setting = setting.map(|name| (format!("input.{name}"), String::new()));
+    let limit = options
+        .get("running")
+        .map(|limit| (RUNNING_MAX.to_owned(), (*limit).to_owned()));
     StepSpec {
         input,
         rounds_max: rounds.map_or(1, |rounds| rounds.parse().ok().unwrap()),
         closes: rounds.is_some(),
-        parameters: network.into_iter().chain(setting).collect(),
+        parameters: network.into_iter().chain(setting).chain(limit).collect(),
         ..StepSpec::once(program, reducers)
     }
 }

@@ -20,9 +20,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use vivat_mapreduce::{Block, CounterSet, Emit, Key, Mapper, Program, ProgramError, Value};
+use vivat_mapreduce::{Block, CounterSet, CsvRow, Emit, Key, Mapper, Program, ProgramError, Value};
 use vivat_shared::attempt::{SkippedRecord, counters};
+use vivat_shared::commands::READS_ROWS;
 use vivat_shared::limits::{SKIPPED_BYTES_MAX, SKIPPED_RECORDS_MAX};
+use vivat_shared::reading::TableFormat;
 
 use super::report::clipped;
 use super::{InputFacts, context, once, open, take_chunk};
@@ -123,6 +125,10 @@ pub(super) fn run<P: Program>(
     task: &MapTask<'_>,
     known: InputFacts<'_>,
 ) -> Result<MapReport, EngineError> {
+    if task.parameters.contains_key(READS_ROWS) {
+        return run_on_readable_rows(program, task, known);
+    }
+
     let (bytes, records) = (task.progress.bytes(), task.progress.records());
     match tried(|| once(program, task, known, None)) {
         Ok(report) => return Ok(report),
@@ -159,6 +165,41 @@ pub(super) fn run<P: Program>(
             return trouble.end(Some(offset));
         }
     }
+}
+
+/// Finds the bad rows without the program, and then runs it once. A command reads ahead, so its
+/// failure would not tell which row is bad.
+fn run_on_readable_rows<P: Program>(
+    program: &P,
+    task: &MapTask<'_>,
+    known: InputFacts<'_>,
+) -> Result<MapReport, EngineError> {
+    let mut skips = Skips::new(task);
+    // The readers of other formats skip bad lines themselves.
+    if known.reading.table == TableFormat::Csv
+        && let Some(header) = known.columns.own()
+    {
+        let mut row = CsvRow::default();
+        let mut input = open(task, known.reading)?;
+        let mut blocks = input.blocks(task.range, task.format, header.end)?;
+        while let Some(block) = blocks.next()? {
+            task.cancel.check()?;
+            for record in block.records() {
+                if let Err(error) = row.read(record, header.names().len()) {
+                    skips
+                        .add(record.offset, record.bytes, Trouble::Error(error))
+                        .or_else(|trouble| trouble.end(Some(record.offset)))?;
+                }
+            }
+        }
+    }
+
+    let watch = (!skips.offsets.is_empty()).then(|| Watch {
+        bad: skips.offsets.clone(),
+        ..Watch::default()
+    });
+    let report = once(program, task, known, watch.as_ref())?;
+    Ok(skips.report(task, report))
 }
 
 /// Finds the records that fail on their own.

@@ -21,7 +21,7 @@ use vivat_engine::{
 use vivat_mapreduce::{Attempt, ProgramError};
 use vivat_shared::attempt::InputOrigin;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::commands::EACH_PROGRAM;
+use vivat_shared::commands::{EACH_PROGRAM, SUFFIX};
 use vivat_shared::dataset::is_contained;
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::task_settings::names_results;
@@ -36,6 +36,7 @@ use super::settings::{Role, Settings};
 use super::{CPU_TIME, FILE_SIZE, MEMORY, NETWORK, OPEN_FILES, SETUP, TIMEOUT, VARIABLES, frames};
 
 pub use self::source::{BatchReader, ReadBatches};
+pub use self::template::foreign_placeholders;
 pub use self::version::add_file_versions;
 
 /// The parameter with the command.
@@ -87,7 +88,7 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
         ),
         flag("warm", "with `serves`: one process serves several tasks"),
         text(
-            "suffix",
+            SUFFIX,
             "with `serves`: what the name of an input's result ends with",
         ),
     ],
@@ -171,7 +172,7 @@ fn build(parameters: &Parameters) -> Built {
     Ok(Box::new(Each {
         settings,
         serves,
-        suffix: parameters.text("suffix").to_owned(),
+        suffix: parameters.text(SUFFIX).to_owned(),
         stdout: stdout.map(str::to_owned),
         servers: Servers::new(lifetime),
     }))
@@ -246,7 +247,8 @@ impl FileProgram for Each {
 
     fn result_name(&self, name: &str) -> Option<String> {
         if self.serves.is_some() {
-            return Some(suffix::renamed(name, &self.suffix));
+            // Without a suffix, the command names its results itself.
+            return (!self.suffix.is_empty()).then(|| suffix::renamed(name, &self.suffix));
         }
         let values = Values {
             file: "",
@@ -297,7 +299,8 @@ impl FileProgram for Each {
     }
 
     fn run(&self, task: &FileTask<'_>, results: &mut dyn Results) -> Result<(), EngineError> {
-        let (server, child) = self.servers.take(&self.settings, task).map_err(failed)?;
+        let (server, mut child) = self.servers.take(&self.settings, task).map_err(failed)?;
+        child.stderr().name_input(&task.file.file.display);
         let (head, mut results, time_max) = match self.serves {
             None => (
                 self.launch(task, &server).map_err(failed)?,
@@ -318,7 +321,12 @@ impl FileProgram for Each {
                 )
             }
         };
-        let mut exchange = Exchange::new(child, task.job_scratch.to_owned(), &mut results);
+        let mut exchange = Exchange::new(
+            child,
+            task.job_scratch.to_owned(),
+            &mut results,
+            task.counters,
+        );
         exchange.send(frames::INPUT, &head)?;
         let source = self.serves.as_ref().unwrap_or(&Source::Bytes);
         source.read(task, &mut |bytes| exchange.send(frames::DATA, bytes))?;

@@ -6,6 +6,7 @@
 //!
 //! In a dataset, an attempt's part holds its files and then its journal.
 
+mod conversion;
 mod names;
 mod recipe;
 
@@ -18,6 +19,7 @@ use vivat_shared::details::{Details, Schemas};
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::DatasetId;
 
+pub use self::conversion::{Conversion, OwnSchemas};
 pub(crate) use self::names::folders_of;
 pub use self::names::is_marker;
 pub use self::names::{JOB_MARKER, MANIFEST, SUCCESS, check_distinct, is_allowed};
@@ -55,6 +57,9 @@ pub struct Record {
     /// Their [`Schemas`], as manifests have always spelled them.
     #[serde(default, skip_serializing_if = "Counters::is_empty")]
     pub schema: Counters,
+    /// What they were, if a later job has converted them to that schema.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conversion: Option<Conversion>,
     /// Why it has none, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<FailedInput>,
@@ -75,6 +80,27 @@ impl Record {
     /// Keeps that, so that it counts again when the results are reused.
     pub fn set_schemas(&mut self, schemas: Option<Schemas>) {
         self.schema = compat::counters_from_details(&Details::from_iter(schemas));
+    }
+
+    /// Returns the number of the schema that its result had before any conversion.
+    pub fn own_schema(&self) -> Option<u64> {
+        match &self.conversion {
+            Some(conversion) => conversion.own_schema,
+            None => self.schema_number(),
+        }
+    }
+
+    /// Returns false if its result may have a column or type that none of these schemas needs.
+    pub fn fits(&self, schemas: &OwnSchemas) -> bool {
+        self.conversion.as_ref().is_none_or(|conversion| {
+            self.schema_number()
+                .is_none_or(|schema| schemas.require(schema, conversion))
+        })
+    }
+
+    fn schema_number(&self) -> Option<u64> {
+        let schemas = self.schemas()?;
+        (schemas.files > 0).then_some(schemas.sum)
     }
 
     /// Returns the record of an input of which only its failure is known.

@@ -233,6 +233,15 @@ impl Earlier {
         Ok(())
     }
 
+    /// Returns the schema that an input last gave its result, unless its record was taken.
+    pub fn own_schema(&self, input: &Input) -> Option<u64> {
+        self.records
+            .get(&input.file.display)?
+            .first()?
+            .record
+            .own_schema()
+    }
+
     /// Takes the record of an input whose results are up to date, or says why it must run.
     pub fn take(&mut self, input: &Input, recipe: &Recipe) -> Result<Record, Reason> {
         let mut reason = Reason::New;

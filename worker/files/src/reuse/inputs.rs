@@ -39,13 +39,31 @@ impl Input {
     }
 
     /// Lets an input be known by its name, wherever and whenever it was written. Unless
-    /// `bytes_count`, that name also stands for its bytes.
+    /// `bytes_count`, that name also stands for its bytes, and may end with `@` and a version.
     pub fn forget_place(&mut self, bytes_count: bool) {
-        self.file.display.clone_from(&self.name);
         if self.stamp.is_some() || !bytes_count {
             "any".clone_into(&mut self.version);
         }
+        if !bytes_count && let Some(at) = self.name.rfind('@') {
+            self.version = self.name.split_off(at);
+        }
+        self.file.display.clone_from(&self.name);
         self.stamp = self.stamp.take().filter(|_| bytes_count);
+    }
+
+    /// Changes the parts of its name that readers of a folder would skip, so that they find its
+    /// results: `_index.md` becomes `file_index.md`.
+    pub fn unhide_name(&mut self) {
+        let mut name = String::new();
+        for part in self.name.split_inclusive('/') {
+            // A folder like `_day=1` names a column.
+            let is_partition = part.ends_with('/') && part.contains('=');
+            if part.starts_with(['_', '.']) && !is_partition {
+                name.push_str("file");
+            }
+            name.push_str(part);
+        }
+        self.name = name;
     }
 
     /// Returns a record of this input, without results.

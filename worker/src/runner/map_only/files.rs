@@ -6,9 +6,10 @@ use std::sync::Arc;
 use vivat_engine::{FileProgram, PlanTask, StageSetting, TableFacts};
 use vivat_files::datasets::PlannedFile;
 use vivat_files::reuse::{Input, named_inputs};
+use vivat_shared::commands::saves_records;
 use vivat_shared::dataset::part_name;
 use vivat_shared::stage::PlanWork;
-use vivat_shared::task_settings::{self, BY_NAME, KEEP_GOING, KNOWN_BY};
+use vivat_shared::task_settings::{self, AMEND, BY_NAME, KEEP_GOING, KNOWN_BY};
 
 use super::Item;
 use crate::held::Grant;
@@ -75,6 +76,9 @@ impl Runner {
         if let Some(((pattern, listed), files)) = log.zip(table.files.take()) {
             let files = delta::as_listed(files, listed);
             inputs = named_inputs([(pattern, files)]);
+        }
+        if saves_records(step(grant)?) && !task_settings::has(step(grant)?, AMEND) {
+            inputs.iter_mut().for_each(Input::unhide_name);
         }
         let item = |(number, input)| Item::new(number, input, Vec::new());
         Ok(((0..).zip(inputs).map(item).collect(), table))

@@ -116,7 +116,7 @@ pub(super) fn choose(
 
     let (mut kept, mut details) = match step.parameters.get(AMEND) {
         Some(schema) => amend::choose(items, earlier, schema),
-        None => keep_up_to_date(items, left_out, earlier, recipe, program),
+        None => keep_up_to_date(items, &mut others, left_out, earlier, recipe, program),
     };
     if grant.attempt.task.round.step == 0 {
         let total = Some((items.len() + kept.inputs.len()) as u64);
@@ -161,32 +161,43 @@ fn keep_others(
 /// cannot run, and the plan's details.
 fn keep_up_to_date(
     items: &mut Vec<Item>,
+    others: &mut [Record],
     left_out: LeftOut,
     mut earlier: Earlier,
     recipe: &Recipe,
     program: Option<&dyn FileProgram>,
 ) -> (Journal, Details) {
     let numbers_after = items.last().map_or(0, |last| last.number + 1)..;
+    let last_schemas = items
+        .iter()
+        .filter_map(|item| earlier.own_schema(&item.input))
+        .collect();
+    let mut found: Vec<_> = items
+        .iter()
+        .map(|item| earlier.take(&item.input, recipe))
+        .collect();
+    let unconfirmed = amend::check_converted(&mut found, others, last_schemas);
+
     let (mut reused, mut first) = (Journal::default(), 0..FIRST_INPUTS);
-    items.retain_mut(|item| match earlier.take(&item.input, recipe) {
-        Ok(record) => {
-            reused.inputs.push(Record {
+    for (mut item, candidate) in std::mem::take(items).into_iter().zip(found) {
+        match candidate {
+            Ok(record) => reused.inputs.push(Record {
                 number: item.number,
                 ..record
-            });
-            false
+            }),
+            Err(reason) => {
+                item.is_among_first = reason != Reason::Failed && first.next().is_some();
+                items.push(item);
+            }
         }
-        Err(reason) => {
-            item.is_among_first = reason != Reason::Failed && first.next().is_some();
-            true
-        }
-    });
+    }
     for item in items {
         let expected = program.and_then(|program| result_name(program, &item.input));
         item.earlier_results = earlier.claim(&item.input, expected);
     }
 
     let mut details: Details = reused.inputs.iter().filter_map(Record::schemas).collect();
+    details.extend(unconfirmed);
     details.add(&Inputs {
         reused: Some(reused.inputs.len() as u64),
         failed: left_out.failed.len() as u64,
