@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import sys
 import traceback
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -142,8 +143,17 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
             error = error.__cause__ or error.__context__
 
 
+def _without_library_frames(text: str) -> str:
+    """Keeps only the last frame of each run in libraries. The user's frames lie between those."""
+    standard = re.escape(os.path.dirname(os.__file__))
+    frame = rf'  File "(?:{standard}|[^"\n]*/(?:site|dist)-packages)/.*\n(?:    .*\n)*'
+    return re.sub(f"(?m)^(?:{frame})+(?={frame})", "  ... (frames of libraries)\n", text)
+
+
 def _shortened(text: str) -> str:
     """Returns the start and the end of a traceback: the user's function, and the error."""
+    if len(text) > _TRACEBACK_BYTES_MAX:
+        text = _without_library_frames(text)
     lines = text.splitlines()
     cut = [line if len(line) <= _LINE_SHOWN else f"{line[:_LINE_SHOWN]}..." for line in lines]
     data = "\n".join(cut).encode("utf-8", "backslashreplace")
