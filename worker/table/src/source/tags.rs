@@ -103,7 +103,7 @@ pub(super) fn without_values(field: Field) -> Field {
 pub(crate) fn has_no_values(field: &Field) -> bool {
     let is_marked = [EMPTY, UNDECIDED]
         .iter()
-        .any(|key| field.metadata().contains_key(*key));
+        .any(|key| field.metadata().contains_key(key));
     is_marked && *field.data_type() == DataType::Utf8
 }
 

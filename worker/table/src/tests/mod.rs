@@ -332,11 +332,8 @@ impl Files {
             last.clear();
             ran.result_rows.clear();
             for turn in 0..tasks {
-                let task = if self.runs_backwards {
-                    tasks - 1 - turn
-                } else {
-                    turn
-                };
+                let from_end = tasks - 1 - turn;
+                let task = if self.runs_backwards { from_end } else { turn };
                 let read = spec
                     .inputs
                     .iter()

@@ -72,10 +72,11 @@ impl Watcher<'_> {
                 }
                 _ => {}
             },
-            Expr::Cast(cast) if *cast.field.data_type() == BARE_DECIMAL => {
-                if !self.type_of(&cast.expr).is_integer() {
-                    self.watch(expr, Difference::DecimalPlaces);
-                }
+            Expr::Cast(cast)
+                if *cast.field.data_type() == BARE_DECIMAL
+                    && !self.type_of(&cast.expr).is_integer() =>
+            {
+                self.watch(expr, Difference::DecimalPlaces);
             }
             Expr::Cast(cast) => self.cast(&mut cast.expr, cast.field.data_type()),
             Expr::TryCast(cast) => {

@@ -128,15 +128,13 @@ fn check_clauses(call: &mut Function, name: &str, kind: FunctionKind) -> Result 
 
     let is_scalar = kind == FunctionKind::Scalar;
     let is_aggregate = kind == FunctionKind::Aggregate;
+    let is_distinct = *duplicate_treatment == Some(DuplicateTreatment::Distinct);
     let misplaced = [
         (is_scalar && over.is_some(), "over"),
         (is_scalar && null_treatment.is_some(), "ignore nulls"),
         (!is_aggregate && filter.is_some(), "filter"),
         (!is_aggregate && !within_group.is_empty(), "within group"),
-        (
-            !is_aggregate && *duplicate_treatment == Some(DuplicateTreatment::Distinct),
-            "distinct",
-        ),
+        (!is_aggregate && is_distinct, "distinct"),
     ];
     let clause = misplaced
         .iter()
@@ -152,14 +150,9 @@ fn check_clauses(call: &mut Function, name: &str, kind: FunctionKind) -> Result 
         )));
     }
 
-    refuse_if(
-        *duplicate_treatment == Some(DuplicateTreatment::Distinct)
-            && args
-                .iter()
-                .all(|own| *own == FunctionArg::Unnamed(FunctionArgExpr::Wildcard)),
-        &format!("{name}(distinct *)"),
-        "write select count(*) from (select distinct * from t)",
-    )?;
+    if is_distinct {
+        check_distinct(args, name)?;
+    }
 
     // DataFusion refuses the other inner clauses by name.
     if ["array_agg", "string_agg"].contains(&name) && !within_group.is_empty() {
@@ -173,6 +166,15 @@ fn check_clauses(call: &mut Function, name: &str, kind: FunctionKind) -> Result 
         ))));
     }
     args.iter_mut().try_for_each(|own| argument(own, name))
+}
+
+fn check_distinct(arguments: &[FunctionArg], name: &str) -> Result {
+    let wildcard = FunctionArg::Unnamed(FunctionArgExpr::Wildcard);
+    refuse_if(
+        arguments.iter().all(|argument| *argument == wildcard),
+        &format!("{name}(distinct *)"),
+        "write select count(*) from (select distinct * from t)",
+    )
 }
 
 fn check_window(over: Option<&WindowType>, name: &str, kind: FunctionKind) -> Result {

@@ -46,6 +46,7 @@ pub(super) struct SentInput {
 
 /// The fields of a `PlanTask` or a `StageTask`.
 #[derive(Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "an attempt has only one")]
 pub(super) enum Work {
     Plan {
         inputs: Vec<SentInput>,
@@ -70,6 +71,7 @@ pub(super) enum Work {
 
 /// What a query process says during an attempt.
 #[derive(Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "events are sent, not stored")]
 pub(super) enum Event {
     /// It needs a socket for requests. The worker makes it, so that no command can inherit its end.
     Connect,
