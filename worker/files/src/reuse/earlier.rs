@@ -152,11 +152,11 @@ impl Earlier {
             .values()
             .filter_map(|record| Some((record.path_hash.as_ref()?, *record)))
             .collect();
-        let mut next = known
+        let mut free_numbers = known
             .values()
             .map(|record| record.number + 1)
             .max()
-            .unwrap_or(0);
+            .unwrap_or(0)..;
 
         let mut numbers = Vec::new();
         for input in inputs {
@@ -165,8 +165,7 @@ impl Earlier {
                 .or_else(|| known.get(Path::new(&input.file.path)))
                 .or_else(|| by_real_path.get(&input.path_hash()?));
             let Some(record) = record else {
-                numbers.push(next);
-                next += 1;
+                numbers.extend(free_numbers.next());
                 continue;
             };
             input.file.display.clone_from(&record.input);

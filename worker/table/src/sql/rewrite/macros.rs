@@ -31,7 +31,10 @@ const ALIASES: &[(&str, &str)] = &[
     ("octet_length", "strlen"),
     ("quantile_disc", "percentile_disc quantile"),
     ("regexp_like", "regexp_matches"),
-    ("regexp_split_to_array", "str_split_regex string_split_regex"),
+    (
+        "regexp_split_to_array",
+        "str_split_regex string_split_regex",
+    ),
     ("starts_with", "prefix"),
     ("string_agg", "group_concat listagg"),
     ("string_split", "split str_split"),
