@@ -2,6 +2,7 @@
 
 pub mod confirm;
 pub mod follow;
+pub mod logs;
 pub mod progress;
 pub mod screen;
 pub mod table;

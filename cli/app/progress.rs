@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use parking_lot::Mutex;
 use vivat_client::{JobChange, LeaderView};
+use vivat_exec::echo;
 use vivat_shared::attempt::counters::{self, MAP_INPUT_BYTES};
 use vivat_shared::ids::JobId;
 use vivat_shared::shown::shown;
@@ -18,7 +19,7 @@ use vivat_view::quantity::counted;
 use vivat_view::reasons::replans;
 use vivat_view::{format, stages};
 
-use crate::app::App;
+use crate::app::{App, logs};
 use crate::args::ProgressChoice;
 use crate::process::terminal::note;
 
@@ -118,12 +119,16 @@ impl Progress {
                 self.print_line(&format!("{}: replanned {}", change.job.job_id, plan.text));
             }
         }
+        if change.job.state.is_final() {
+            self.print_logs(&echo::finish());
+        }
         self.gap_over();
         self.draw();
     }
 
     /// Updates the progress as time passes, and says if there is no leader.
     pub fn tick(&mut self, job: JobId, leader: &LeaderView) {
+        self.print_logs(&echo::take());
         let Some(gap) = leader.gone_for().filter(|gap| *gap >= GAP_SHOWN) else {
             match &self.form {
                 Form::Bar(bar, _) => bar.tick(),
@@ -165,6 +170,18 @@ impl Progress {
             Form::Bar(bar, _) => bar.suspend(|| note(line)),
             Form::Lines => note(line),
             Form::Json | Form::Nothing => {}
+        }
+    }
+
+    fn print_logs(&self, lines: &[echo::Line]) {
+        if lines.is_empty() {
+            return;
+        }
+        match &self.form {
+            Form::Bar(bar, _) => bar.suspend(|| logs::print(lines, false)),
+            Form::Lines => logs::print(lines, false),
+            Form::Json => logs::print(lines, true),
+            Form::Nothing => {}
         }
     }
 

@@ -5,15 +5,17 @@ from __future__ import annotations
 import csv
 import io
 import re
+import warnings
 import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from vivat.command import Command
-from vivat.errors import usage
+from vivat.command import Command, user_depth
+from vivat.errors import Remark, usage
 from vivat.outputs import write_file
 
 _SUFFIXES = re.compile(r"(?:\.(\w+))??(?:\.(gz|zst|bz2|xz|lz4|zip))?$")
@@ -21,6 +23,7 @@ _FORMATS = {"csv": "csv", "tsv": "tsv", "jsonl": "jsonl", "ndjson": "jsonl", "pa
 # Their readers would take none of those formats.
 _OTHERS = {"arrow", "avro", "feather", "orc", "xls", "xlsx"}
 _HINT = "end the name with .csv, .tsv, .jsonl or .parquet; the first three take .gz or .zst"
+_JSON_LINE = re.compile(rb'\{"[^\t]*\}|\[[^\t]*\]')
 _PIECE_BYTES = 1 << 20
 
 
@@ -29,6 +32,16 @@ def promised(path: Path) -> tuple[str, str]:
     found = _SUFFIXES.search(path.name.lower())
     assert found is not None
     return found[1] or "", found[2] or ""
+
+
+def warn_of_json(path: Path, first_line: bytes) -> None:
+    """Warns if a name promises a table with delimiters, and its lines are JSON."""
+    if promised(path)[0] in ("csv", "tsv") and _JSON_LINE.fullmatch(first_line.rstrip()):
+        text = (
+            f"{path.name} has JSON, despite its name: tuples give fields with tabs, and "
+            'format="csv" makes a table of dicts'
+        )
+        warnings.warn(Remark(text, "misnamed-output"), stacklevel=user_depth())
 
 
 def save(path: Path, format: str, pieces: Iterable[bytes]) -> None:
@@ -40,6 +53,14 @@ def save(path: Path, format: str, pieces: Iterable[bytes]) -> None:
         raise usage(f"save() cannot write {path.name}", _HINT)
     if format == "text" and wanted == "parquet":
         raise usage("lines without a header are no table", "use arrow(columns) and write that")
+    if path.parts[:1] == ("~",):
+        text = f"{path} is in a folder called `~` here, not in your home: use os.path.expanduser"
+        warnings.warn(Remark(text, "tilde-folder"), stacklevel=user_depth())
+    if format == "text":
+        lines = iter(pieces)
+        first = next(lines, b"")
+        warn_of_json(path, first)
+        pieces = chain([first], lines)
     with ExitStack() as stack:
         plain = wanted.replace("tsv", "csv")
         if format not in (plain, "text"):

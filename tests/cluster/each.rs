@@ -291,3 +291,37 @@ fn results_in_an_object_store_are_reused_and_replaced() {
         "output exists",
     );
 }
+
+#[test]
+fn user_hears_what_commands_say_and_leave() {
+    let script = "cat; echo careful >&2; touch .cache plot.svg";
+    let folder = Folder::new(&[("in/a.txt", "ant\n"), ("tools/say.sh", script)]);
+    let pipe = "-- sh -c 'sh tools/say.sh {.}|sort'";
+    let said = describe(&folder.run(
+        &format!("each in --output ~/out --stdout {{name}} {pipe}"),
+        0,
+    ));
+    for words in [
+        "in/a.txt: careful",
+        "files like plot.svg",
+        "write {stem}",
+        "called `~`",
+    ] {
+        assert_eq!(said.matches(words).count(), 1, "{words}: {said}");
+    }
+    assert!(!said.contains("job logs"), "{said}");
+    assert_eq!(
+        results(&folder.dir.path().join("~/out")),
+        json!({"a.txt": "ant\n"})
+    );
+    assert_eq!(folder.run(&format!("each -q in {pipe}"), 0).stderr, b"");
+
+    let exec = "run exec in/a.txt -p reducer=tools/say.sh --reducers 1";
+    let said = describe(&folder.run(exec, 0));
+    assert!(
+        said.contains("partition 0: careful") && said.contains("plot.svg"),
+        "{said}"
+    );
+    let said = describe(&folder.run(&format!("{exec} --sequential"), 0));
+    assert!(said.contains("partition 0: careful"), "{said}");
+}

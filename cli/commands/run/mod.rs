@@ -5,8 +5,8 @@ pub mod each;
 pub mod embedded;
 mod fetch;
 pub mod fit;
-mod hidden;
 pub mod input_names;
+mod remarks;
 pub mod sequential;
 pub mod submit;
 pub mod upload;
@@ -28,9 +28,9 @@ use self::fit::fit_to_cluster;
 use self::submit::{needs_upload, submit_draft, upload_and_submit};
 use super::result::file::ResultFile;
 use super::result::{parts, table_file};
-use crate::app::App;
 use crate::app::follow::{Ended, follow};
 use crate::app::progress::Progress;
+use crate::app::{App, logs};
 use crate::args::job::RunArgs;
 use crate::args::{FlagSources, ProgressChoice};
 
@@ -48,8 +48,11 @@ pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<()
     let mut draft = Draft::sized(app, args.what, &args.job, given, &paths::current_dir()?).await?;
     if args.sequential {
         draft.use_text_programs();
-        hidden::note_hidden(app, &mut draft);
-        return sequential::run(app, &draft);
+        remarks::note_early(app, &mut draft);
+        logs::start_echo(app);
+        let ran = sequential::run(app, &draft);
+        logs::finish_echo(app);
+        return ran;
     }
     fit_to_cluster(app, &mut draft).await?;
     let written = ResultFile::redirect(app, &mut draft, args.output_format)?;
@@ -95,13 +98,14 @@ async fn run_watched(
 ) -> Result<(), Failure> {
     if app.cluster.is_none() {
         check_embedded(&draft)?;
+        draft.details.add(&logs::start_echo(app));
         if draft.notifies() {
             app.note(
                 "no notification is sent: the cluster inside this process ends with the command",
             );
         }
     }
-    hidden::note_hidden(app, &mut draft);
+    remarks::note_early(app, &mut draft);
     // From here on this process handles the signals, to clean up what it starts.
     let mut interrupt = Interrupt::new()?;
     if app.cluster.is_some() {
@@ -149,6 +153,8 @@ async fn run_watched(
         Err(failure) => Err(failure),
     };
     embedded.stop().await;
+    // After Ctrl-C or a timeout, the last lines are still queued.
+    logs::finish_echo(app);
     result
 }
 

@@ -41,6 +41,11 @@ const HIDDEN: &str = "the sandbox gives commands a /tmp of their own: --side-fil
 /// Returns a hint for a failed job, usually based on the cause. If the program recognised nothing
 /// in its input and the file is on this machine, the hint is based on the file's content.
 pub fn hint(job: &JobView, failure: &JobFailure) -> String {
+    if let Some(placeholder) = job.details.get()
+        && hint_of_each(job, &failure.cause).is_some()
+    {
+        return crate::commands::foreign_placeholder(placeholder).text;
+    }
     let of_sandbox = hint_of_sandbox(job, &failure.output_tail);
     if let Some(hint) = of_sandbox.or_else(|| hint_of_each(job, &failure.cause)) {
         return hint.to_owned();

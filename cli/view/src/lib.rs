@@ -7,6 +7,7 @@
 
 pub mod chart;
 pub mod cluster;
+pub mod commands;
 pub mod commits;
 pub mod compat;
 pub mod curve;

@@ -69,6 +69,7 @@ pub fn all(job: &JobView, passed_over: &[InputRemark]) -> Vec<Remark> {
         .iter()
         .map(|remark| Remark::new(remark.word(), remark.text()))
         .chain(details::remarks(job))
+        .chain(crate::commands::remarks(job))
         .chain(crate::commits::remarks(job))
         .chain(crate::vacuum::remarks(&job.details))
         .collect()

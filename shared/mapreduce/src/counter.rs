@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use vivat_shared::attempt::Counters;
 use vivat_shared::attempt::counters::{escaped, is_users};
-use vivat_shared::details::{DroppedCounters, Observations};
+use vivat_shared::details::{Detail, Details, DroppedCounters, Observations};
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::{compat, limits};
 
@@ -90,6 +90,7 @@ pub struct CounterSet {
     passed_over: RefCell<BTreeMap<PassedOver, Tally>>,
     /// A counter was refused, because there are too many.
     is_overfull: Cell<bool>,
+    details: RefCell<Details>,
 }
 
 impl CounterSet {
@@ -148,11 +149,18 @@ impl CounterSet {
             .collect()
     }
 
+    /// Adds a detail to the task's report. It is for built-in programs.
+    #[doc(hidden)]
+    pub fn tell(&self, detail: &impl Detail) {
+        self.details.borrow_mut().add(detail);
+    }
+
     /// Returns what the task reports: its sums, its tallies, and details.
     #[must_use]
     pub fn observations(&self) -> Observations {
         let mut counters = self.sums();
         let mut details = compat::take_details(&mut counters);
+        details.merge(&self.details.borrow());
         details.extend(self.is_overfull.get().then_some(DroppedCounters {}));
         for (reason, tally) in self.passed_over() {
             counters.insert(reason.counter().to_owned(), tally.count());

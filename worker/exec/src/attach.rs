@@ -13,6 +13,7 @@ use vivat_shared::job::StepSpec;
 
 use super::script::{is_script, last_part};
 use super::settings::{Role, command};
+use super::shell;
 
 /// Larger files are not scripts that people wrote.
 const SCRIPT_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -28,6 +29,11 @@ pub fn attach_scripts(
     let given: Vec<String> = files.iter().map(|(name, _)| name.clone()).collect();
     for step in steps.iter_mut().filter(|step| runs_commands(step)) {
         let is_shell = step.parameters.get("shell").is_some_and(|it| it == "true");
+        for role in Role::ALL {
+            if let Some(typed) = step.parameters.get_mut(role.word()) {
+                locate_environments(typed, is_shell, &given, directory);
+            }
+        }
         for role in [Role::Mapper, Role::Combiner, Role::Reducer, Role::Each] {
             if let Some(typed) = step.parameters.get_mut(role.word()) {
                 let found = bring(typed, role, is_shell, &given, files, directory);
@@ -38,7 +44,49 @@ pub fn attach_scripts(
     bring_modules(files);
 }
 
-/// Does the same for one command. Returns the command if it has to change.
+/// Gives the programs of virtual environments their absolute paths. They find their libraries only
+/// where they are, so they cannot be sent along.
+fn locate_environments(typed: &mut String, is_shell: bool, given: &[String], directory: &Path) {
+    let locate = |word: &str| in_environment(word, directory).filter(|_| !is_given(word, given));
+    if is_shell {
+        *typed = shell::replace_paths(typed, locate);
+        return;
+    }
+    let before = command(typed, false).unwrap_or_default();
+    let mut words: Vec<String> = before
+        .iter()
+        .map(|word| locate(word).unwrap_or_else(|| word.clone()))
+        .collect();
+    if let Some(position) = shell::script_position(&before) {
+        words[position] = shell::replace_paths(&before[position], locate);
+    }
+    if words != before {
+        *typed = serde_json::json!(words).to_string();
+    }
+}
+
+/// Returns the absolute path of a program in an environment of venv or conda.
+fn in_environment(word: &str, directory: &Path) -> Option<String> {
+    let path = directory.join(word);
+    let programs = path.parent().filter(|folder| folder.ends_with("bin"))?;
+    let is_environment = ["pyvenv.cfg", "conda-meta"]
+        .iter()
+        .any(|name| programs.with_file_name(name).exists());
+    if !is_environment || word.starts_with('/') || !word.contains('/') || !path.is_file() {
+        return None;
+    }
+    // The program itself is a link that leads out of the environment.
+    let path = fs::canonicalize(programs).ok()?.join(last_part(word));
+    path.into_os_string().into_string().ok()
+}
+
+/// Returns true if a path is one of the user's side files, or lies in one.
+fn is_given(word: &str, given: &[String]) -> bool {
+    let path = Path::new(word.trim_start_matches("./"));
+    given.iter().any(|name| path.starts_with(name))
+}
+
+/// Adds the files of one command. Returns the command if it has to change.
 fn bring(
     typed: &str,
     role: Role,
@@ -63,6 +111,16 @@ fn bring(
         if !is_fixed && !given.contains(word) && path.is_file() {
             *word = named(&path, last_part(word), files);
         }
+    }
+    if let Some(position) = shell::script_position(&typed).filter(|_| !is_shell) {
+        words[position] = shell::replace_paths(&typed[position], |word| {
+            let path = directory.join(word);
+            if is_given(word, given) || !path.is_file() {
+                return None;
+            }
+            let name = named(&path, last_part(word), files);
+            (name != word).then(|| format!("./{name}"))
+        });
     }
     (words != typed).then(|| serde_json::json!(words).to_string())
 }
@@ -149,7 +207,10 @@ mod tests {
     fn folder() -> tempfile::TempDir {
         let here = tempfile::tempdir().unwrap();
         fs::create_dir(here.path().join("py")).unwrap();
+        fs::create_dir_all(here.path().join("env/bin")).unwrap();
         for (name, text) in [
+            ("env/bin/python", ""),
+            ("env/pyvenv.cfg", ""),
             (
                 "py/map.py",
                 "import sys, words\nif 1:\n    from tools.deep import x\n",
@@ -205,6 +266,23 @@ mod tests {
             "tools.py=py/tools.py",
         ];
         assert_eq!(files, expected);
+    }
+
+    #[test]
+    fn scripts_of_a_pipe_go_along_and_a_virtual_environment_stays_in_place() {
+        let (commands, files) = brought(
+            &[
+                ("command", "env/bin/python map.py"),
+                ("mapper", "sh -c 'env/bin/python py/other.py|sort'"),
+            ],
+            &[],
+        );
+        assert_eq!(files, ["other.py=py/other.py", "map.py=map.py"]);
+        assert!(commands[0].starts_with("[\"/"), "{commands:?}");
+        assert!(
+            commands[1].contains("/env/bin/python ./other.py|sort"),
+            "{commands:?}"
+        );
     }
 
     #[test]

@@ -251,9 +251,9 @@ impl<'t> Child<'t> {
         )
     }
 
-    /// Ignores counters that the command reports from now on.
-    pub fn stop_counting(&mut self) {
-        self.stderr.stop_counting();
+    /// Returns the reader of its standard error.
+    pub fn stderr(&mut self) -> &mut StderrParser<'t> {
+        &mut self.stderr
     }
 
     /// Closes the command's input, and reads its output until it ends.

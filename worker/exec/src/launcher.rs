@@ -23,9 +23,9 @@ use rustix::process::{Pid, WaitOptions, wait};
 use serde::{Deserialize, Serialize};
 use vivat_engine::disk::{is_of_the_machine, remove_tree};
 
-use super::frames::{self, BROKEN, DATA, DONE, FAILED, FILE, LAST, MODE, REPORT};
-use super::system;
+use super::frames::{self, BROKEN, DATA, DONE, FAILED, FILE, LAST, LEFT, MODE, REPORT};
 use super::wire::{CommandSpec, DESCRIPTORS, Report, not_started};
+use super::{left_files, system};
 
 /// The folder `{out}`, in the working directory.
 pub(super) const OUT_FOLDER: &str = "vivat-out";
@@ -117,6 +117,9 @@ impl Launcher {
                 postcard::to_stdvec(&report).map_err(io::Error::other)?,
             ),
         };
+        if let Some(path) = folders.iter().find_map(|folder| left_file(folder, &launch)) {
+            frames::write(&mut self.out, LEFT, path.as_os_str().as_bytes())?;
+        }
         let is_alone = matches!(wait(WaitOptions::NOHANG), Err(Errno::CHILD));
         if !is_alone || !folders.iter().all(|folder| clear(folder).unwrap_or(false)) {
             frames::write(&mut self.out, LAST, &[])?;
@@ -251,6 +254,19 @@ fn names(folder: &Path) -> io::Result<BTreeSet<OsString>> {
     fs::read_dir(folder)?
         .map(|entry| Ok(entry?.file_name()))
         .collect()
+}
+
+/// Returns a file that the command has written into a folder, and that is no result.
+fn left_file((folder, first): &Folder, launch: &Launch) -> Option<PathBuf> {
+    let copy = Path::new(launch.path.trim_start_matches("./"));
+    let path = left_files::find(folder, |path| {
+        path == copy || path == Path::new(OUT_FOLDER) || first.contains(path.as_os_str())
+    })?;
+    Some(if folder.is_absolute() {
+        folder.join(path)
+    } else {
+        path
+    })
 }
 
 /// Deletes all but what was there at first. Returns false if some of that is gone.

@@ -16,12 +16,14 @@ mod child;
 mod combine;
 mod confinement;
 mod each;
+pub mod echo;
 mod environment;
 mod fields;
 mod frames;
 mod idle;
 mod key;
 mod launcher;
+mod left_files;
 mod lines;
 mod mapper;
 #[cfg(feature = "wasm")]
@@ -34,6 +36,7 @@ mod sandbox;
 mod script;
 mod settings;
 mod setup;
+mod shell;
 mod stage;
 mod stderr;
 mod supervisor;
@@ -63,7 +66,7 @@ use settings::{COMBINE_FILES, Files, Role, Settings};
 pub use self::attach::attach_scripts;
 pub use each::{
     BatchReader, COMMAND, ENTRY as EACH_ENTRY, ReadBatches, STDOUT, add_file_versions,
-    check_leaves_results, is_served, uses_out,
+    check_leaves_results, foreign_placeholders, is_served, uses_out,
 };
 pub use notice::Notice;
 pub use oracle::run_alone;

@@ -218,7 +218,7 @@ impl<'t> Printed<'t> {
         if role == Role::Mapper && is_framed(self.settings, self.context) {
             environment.insert(environment::FRAMES.to_owned(), b"1".to_vec());
         }
-        Child::start(Start {
+        let mut command = Child::start(Start {
             settings: self.settings,
             role,
             more_arguments: arguments,
@@ -226,7 +226,16 @@ impl<'t> Printed<'t> {
             directory: &self.directory,
             attempt: self.context.attempt,
             counters: self.context.counters,
-        })
+        })?;
+        let (file, offset) = (self.context.display, self.context.split_offset);
+        command.stderr().name_input(&if self.context.joins_files() {
+            format!("{file} and other files")
+        } else if offset > 0 {
+            format!("{file} from byte {offset}")
+        } else {
+            file.to_owned()
+        });
+        Ok(command)
     }
 
     /// Handles a line that the mapper printed.
@@ -351,6 +360,10 @@ impl Mapper<Vec<u8>, Vec<u8>> for MapSide<'_> {
         if let Some(command) = self.command.take() {
             command.finish(&mut |line| printed.line(line, emit))?;
         }
-        printed.combine(emit)
+        printed.combine(emit)?;
+        printed
+            .directory
+            .tell_left_file(self.settings, Role::Mapper, self.context.counters);
+        Ok(())
     }
 }

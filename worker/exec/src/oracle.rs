@@ -22,6 +22,7 @@ use super::fields::Fields;
 use super::key::deciding;
 use super::script::command_line;
 use super::settings::{PATH_DEFAULT, Role, Settings};
+use super::stderr::echo_all;
 
 pub(super) fn oracle(
     parameters: &Parameters,
@@ -243,6 +244,8 @@ impl<'s> Commands<'s> {
                 input_name(self.settings, display),
             ),
         ];
+        // A process that the command leaves behind would keep a pipe open.
+        let errors = tempfile::tempfile()?;
         let mut command = Command::new(&words[0]);
         command
             .args(&words[1..])
@@ -261,7 +264,7 @@ impl<'s> Commands<'s> {
             .current_dir(&self.directory)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null());
+            .stderr(errors.try_clone()?);
         let shown = self.settings.shown(role);
         let named =
             |error: io::Error| io::Error::new(error.kind(), format!("{role} `{shown}`: {error}"));
@@ -276,6 +279,8 @@ impl<'s> Commands<'s> {
             output.map_or(Ok(0), |mut output| output.read_to_end(&mut printed))
         })?;
         let status = child.wait()?;
+        let part = format!("partition {number}");
+        echo_all(errors, if role == Role::Mapper { display } else { &part })?;
         match status.success() {
             true => Ok(printed),
             false => Err(named(io::Error::other(status.to_string()))),

@@ -4,7 +4,7 @@
 //! in Hadoop. Otherwise a total that is printed at the end would appear once more for each empty
 //! partition.
 
-use vivat_mapreduce::{Output, ProgramError, ReduceContext, Reducer, Values};
+use vivat_mapreduce::{CounterSet, Output, ProgramError, ReduceContext, Reducer, Values};
 
 use super::child::{Child, Start};
 use super::environment;
@@ -19,11 +19,12 @@ pub(super) struct ReduceSide<'t> {
     /// The first field, so that the command is killed before its directory is deleted.
     command: Option<Child<'t>>,
     shape: Shape,
-    key_fields: usize,
+    settings: &'t Settings,
+    counters: &'t CounterSet,
     /// Input that is collected for the command.
     piece: Vec<u8>,
     has_input: bool,
-    _directory: Option<WorkDir>,
+    directory: Option<WorkDir>,
 }
 
 impl<'t> ReduceSide<'t> {
@@ -35,14 +36,15 @@ impl<'t> ReduceSide<'t> {
         let mut side = Self {
             command: None,
             shape,
-            key_fields: settings.key_fields,
+            settings,
+            counters: context.counters,
             piece: Vec::with_capacity(PIECE_BYTES),
             has_input: false,
-            _directory: None,
+            directory: None,
         };
         if shape != Shape::InOrder {
             let directory = work_dir(context.attempt, context.side_files, settings)?;
-            side.command = Some(Child::start(Start {
+            let mut command = Child::start(Start {
                 settings,
                 role: Role::Reducer,
                 more_arguments: Vec::new(),
@@ -50,8 +52,12 @@ impl<'t> ReduceSide<'t> {
                 directory: &directory,
                 attempt: context.attempt,
                 counters: context.counters,
-            })?);
-            side._directory = Some(directory);
+            })?;
+            command
+                .stderr()
+                .name_input(&format!("partition {}", context.partition));
+            side.command = Some(command);
+            side.directory = Some(directory);
         }
         Ok(side)
     }
@@ -110,7 +116,7 @@ impl Reducer<Vec<u8>, Vec<u8>> for ReduceSide<'_> {
             }
             Shape::Arranged => {
                 while let Some(line) = values.next() {
-                    let (key, value) = key::split(line, self.key_fields);
+                    let (key, value) = key::split(line, self.settings.key_fields);
                     self.pair(key, value, out)?;
                 }
             }
@@ -126,12 +132,16 @@ impl Reducer<Vec<u8>, Vec<u8>> for ReduceSide<'_> {
     fn finish(mut self, out: &mut Output<'_>) -> Result<(), ProgramError> {
         self.feed(out)?;
         match self.command.take() {
-            Some(command) if self.has_input => command.finish(&mut |line| print(line, out)),
+            Some(command) if self.has_input => command.finish(&mut |line| print(line, out))?,
             Some(mut command) => {
-                command.stop_counting();
-                command.finish(&mut |_| Ok(()))
+                command.stderr().stop_counting();
+                command.finish(&mut |_| Ok(()))?;
             }
-            None => Ok(()),
+            None => {}
         }
+        if let Some(directory) = &self.directory {
+            directory.tell_left_file(self.settings, Role::Reducer, self.counters);
+        }
+        Ok(())
     }
 }

@@ -2,12 +2,23 @@
 //! attempt's log.
 
 use std::fmt;
+use std::fs::File;
+use std::io::{self, Read, Seek};
 
-use vivat_mapreduce::{CounterSet, Host};
+use vivat_mapreduce::{CounterSet, Host, NO_HOST};
 use vivat_shared::attempt::counters::{grouped, taken_off};
+use vivat_shared::details::{LeftFile, LoggedLines};
+use vivat_shared::shown::shorten;
+
+use crate::echo::Origin;
 
 const COUNTER: &[u8] = b"reporter:counter:";
 const STATUS: &[u8] = b"reporter:status:";
+/// Reports of the Python module. They look like a status, so that older workers do not log them.
+const INPUT: &[u8] = b"reporter:status:vivat-input:";
+const LEFT_FILE: &[u8] = b"reporter:status:vivat-left-file:";
+/// How much of a name in such a report is kept.
+const NAME_BYTES_MAX: usize = 300;
 /// An unterminated line that grows beyond this size is logged as text.
 const PARTIAL_BYTES_MAX: usize = 64 * 1024;
 /// How much of the last line appears in error messages.
@@ -21,6 +32,10 @@ pub(super) struct StderrParser<'t> {
     is_uncounted: bool,
     partial: Vec<u8>,
     last: Vec<u8>,
+    /// `None` for commands that read no input, like `setup`. What they say is only logged.
+    origin: Option<Origin>,
+    /// The lines that the task's details do not have yet.
+    logged_lines: u64,
 }
 
 impl fmt::Debug for StderrParser<'_> {
@@ -39,7 +54,15 @@ impl<'t> StderrParser<'t> {
             is_uncounted: false,
             partial: Vec::new(),
             last: Vec::new(),
+            origin: None,
+            logged_lines: 0,
         }
+    }
+
+    /// Says what the command reads. The user sees this name before each line.
+    pub fn name_input(&mut self, input: &str) {
+        let task = self.host.attempt().map(|attempt| attempt.task.to_string());
+        self.origin = Some(Origin::new(&task.unwrap_or_default(), input));
     }
 
     pub fn push(&mut self, bytes: &[u8]) {
@@ -68,6 +91,10 @@ impl<'t> StderrParser<'t> {
         if !partial.is_empty() {
             self.line(&partial, b"\n");
         }
+        let count = std::mem::take(&mut self.logged_lines);
+        if count > 0 {
+            self.counters.tell(&LoggedLines { count });
+        }
     }
 
     /// Returns the last line that was not a report, truncated to `LAST_BYTES_MAX`.
@@ -85,6 +112,15 @@ impl<'t> StderrParser<'t> {
                 let note = format!("(this counter is not kept: {problem})\n");
                 self.host.log(note.as_bytes());
             }
+        } else if let Some(input) = line.strip_prefix(INPUT) {
+            if let Some(origin) = &mut self.origin {
+                origin.begin_input(short_name(input));
+            }
+        } else if let Some(path) = line.strip_prefix(LEFT_FILE) {
+            self.counters.tell(&LeftFile {
+                path: short_name(path),
+                is_from_function: true,
+            });
         } else if let Some(status) = line.strip_prefix(STATUS) {
             self.host.status(&String::from_utf8_lossy(status));
         } else {
@@ -94,6 +130,10 @@ impl<'t> StderrParser<'t> {
 
     fn text(&mut self, line: &[u8], end: &[u8]) {
         if !line.trim_ascii().is_empty() {
+            if let Some(origin) = &mut self.origin {
+                origin.echo(line);
+                self.logged_lines += 1;
+            }
             self.last.clear();
             self.last
                 .extend_from_slice(&line[..line.len().min(LAST_BYTES_MAX)]);
@@ -137,6 +177,26 @@ impl<'t> StderrParser<'t> {
             Err(error) => Some(error.to_string()),
         }
     }
+}
+
+/// Reads the standard error of a command that belongs to no attempt, and has no log.
+pub(super) fn echo_all(mut errors: File, input: &str) -> io::Result<()> {
+    errors.rewind()?;
+    let (counters, mut buffer) = (CounterSet::default(), vec![0; PARTIAL_BYTES_MAX]);
+    let mut parser = StderrParser::new(NO_HOST, &counters);
+    parser.name_input(input);
+    while let Ok(bytes @ 1..) = errors.read(&mut buffer) {
+        parser.push(&buffer[..bytes]);
+    }
+    parser.finish();
+    Ok(())
+}
+
+/// Returns a name that a command has chosen, as it fits into a message.
+pub(super) fn short_name(bytes: &[u8]) -> String {
+    let mut name = String::from_utf8_lossy(bytes).into_owned();
+    shorten(&mut name, NAME_BYTES_MAX);
+    name
 }
 
 #[cfg(test)]

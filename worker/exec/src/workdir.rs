@@ -9,10 +9,11 @@ use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
 use vivat_engine::disk;
-use vivat_mapreduce::{Attempt, ProgramError, SideFiles};
+use vivat_mapreduce::{Attempt, CounterSet, ProgramError, SideFiles};
 
+use super::left_files;
 use super::sandbox::Sandbox;
-use super::settings::{Settings, limits};
+use super::settings::{Role, Settings, limits};
 
 const NAME: &str = "command";
 /// Execute permission for anyone.
@@ -110,6 +111,25 @@ impl WorkDir {
     /// Returns true if there are Python modules among the side files.
     pub fn has_modules(&self) -> bool {
         self.files.iter().any(|name| name.ends_with(b".py"))
+    }
+
+    /// Reports a file that the commands have left here. Call it when they have ended.
+    pub fn tell_left_file(&self, settings: &Settings, role: Role, counters: &CounterSet) {
+        // Tasks of the Python module and of mrjob unpack files here. The module reports by itself.
+        let unpacks = settings
+            .words(role)
+            .iter()
+            .any(|word| word == "job.zip" || word.contains("--archive"));
+        if unpacks {
+            return;
+        }
+        let left = left_files::find(&self.path, |path| {
+            let name = path.as_os_str().as_bytes();
+            self.has(name) || self.written.get() > 0 && name.starts_with(b"input")
+        });
+        if let Some(path) = left {
+            left_files::tell(path.as_os_str().as_bytes(), counters);
+        }
     }
 
     /// Writes a file into it, under the last part of `name`, and returns its path.

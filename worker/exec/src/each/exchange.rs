@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
 use vivat_engine::{EngineError, Results, StorageUse};
-use vivat_mapreduce::ProgramError;
+use vivat_mapreduce::{CounterSet, ProgramError};
 
 use crate::child::{Child, Process};
 use crate::frames::{
-    self, BROKEN, DATA, DONE, Decoder, END, FAILED, FILE, LAST, MODE, REPORT, no_frame,
+    self, BROKEN, DATA, DONE, Decoder, END, FAILED, FILE, LAST, LEFT, MODE, REPORT, no_frame,
 };
+use crate::left_files;
 use crate::mapper::PIECE_BYTES;
 use crate::settings::span;
 
@@ -27,6 +28,7 @@ pub(super) struct Exchange<'t, 'r> {
 struct Answer<'r> {
     decoder: Decoder,
     results: &'r mut dyn Results,
+    counters: &'r CounterSet,
     /// Where the working directory of the process is.
     directory: PathBuf,
     /// Why a result was not taken, or how the machine has failed.
@@ -40,10 +42,16 @@ struct Answer<'r> {
 pub(super) type Exchanged = (Result<(), ProgramError>, Option<Process>);
 
 impl<'t, 'r> Exchange<'t, 'r> {
-    pub fn new(child: Child<'t>, directory: PathBuf, results: &'r mut dyn Results) -> Self {
+    pub fn new(
+        child: Child<'t>,
+        directory: PathBuf,
+        results: &'r mut dyn Results,
+        counters: &'r CounterSet,
+    ) -> Self {
         let answer = Answer {
             decoder: Decoder::default(),
             results,
+            counters,
             directory,
             error: None,
             is_last: false,
@@ -118,6 +126,7 @@ impl Answer<'_> {
                     let number = i32::from_le_bytes(bytes.try_into().map_err(|_| no_frame())?);
                     self.error = Some(disk_error(&self.directory, number));
                 }
+                LEFT => left_files::tell(bytes, self.counters),
                 LAST => self.is_last = true,
                 DONE | FAILED | REPORT => self.end = Some((kind, bytes.to_vec())),
                 _ => return Err(no_frame()),

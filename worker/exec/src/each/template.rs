@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use crate::script::last_part;
+use vivat_shared::details::ForeignPlaceholder;
+
+use crate::shell::script_position;
 
 pub(super) const FILE: &str = "{}";
 pub(super) const OUT: &str = "{out}";
@@ -11,7 +13,29 @@ const STEM: &str = "{stem}";
 /// Stands for two braces.
 const BRACES: &str = "{{}}";
 
-const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "fish", "ksh", "zsh"];
+/// The placeholders of GNU parallel, and what to do instead.
+const FOREIGN: [(&str, &str); 6] = [
+    ("{.}", "write {stem}, or {out}/{stem} for a result"),
+    ("{/}", "write {name}"),
+    ("{/.}", "write {stem}"),
+    ("{//}", "files in {out} get the subfolder of their input"),
+    ("{#}", "{name} tells inputs apart"),
+    ("{%}", "--needs gpu=1 gives each command its own GPU"),
+];
+
+/// Returns the placeholders of GNU parallel in a text. `${#}` belongs to a shell.
+pub fn foreign_placeholders(text: &str) -> impl Iterator<Item = ForeignPlaceholder> {
+    FOREIGN
+        .into_iter()
+        .filter(move |(typed, _)| {
+            text.match_indices(*typed)
+                .any(|(at, _)| !text[..at].ends_with('$'))
+        })
+        .map(|(typed, advice)| ForeignPlaceholder {
+            typed: typed.to_owned(),
+            advice: advice.to_owned(),
+        })
+}
 
 /// What the placeholders stand for.
 pub(super) struct Values<'t> {
@@ -63,12 +87,7 @@ impl Values<'_> {
     /// Returns true if a value would become part of a shell's script, and mean something there.
     pub fn reach_a_shell(&self, words: &[String]) -> bool {
         let is_plain = |it: char| it.is_alphanumeric() || "._-+/@:,=%".contains(it);
-        let is_flag = |word: &str| word.starts_with('-') && !word.starts_with("--");
-        let mut words = words.iter();
-        let script = words
-            .find(|word| SHELLS.contains(&last_part(word)))
-            .and_then(|_| words.find(|word| is_flag(word) && word.contains('c')))
-            .and_then(|_| words.find(|word| !word.starts_with('-')));
+        let script = script_position(words).map(|position| &words[position]);
         let mut found = script.into_iter().flat_map(|script| placeholders(script));
         found.any(|(_, it)| it != BRACES && !self.get(it).chars().all(is_plain))
     }

@@ -1,0 +1,76 @@
+//! Remarks on what commands have said and left, and on likely mistakes in how a job was typed.
+
+use vivat_shared::details::{
+    Details, ForeignPlaceholder, LeftFile, LoggedLines, MisleadingOutput, TemporaryLogs,
+};
+use vivat_shared::view::JobView;
+
+use crate::details::Remark;
+use crate::quantity::counted;
+
+/// Returns all of these remarks.
+pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
+    let mut remarks = likely_mistakes(&job.details);
+    remarks.extend(logs(job));
+    remarks.extend(job.details.get().map(left_files));
+    remarks
+}
+
+/// Returns the remarks that are known before the job runs.
+pub fn likely_mistakes(details: &Details) -> Vec<Remark> {
+    let mut remarks = Vec::from_iter(details.all().map(foreign_placeholder));
+    let MisleadingOutput {
+        name,
+        has_tilde,
+        has_json,
+    } = details.get().unwrap_or_default();
+    if has_tilde {
+        let text = format!(
+            "the output {name} is in a folder called `~` here, not in your home: write $HOME in a \
+             shell, or use os.path.expanduser in Python"
+        );
+        remarks.push(Remark::new("tilde-folder", text));
+    }
+    if has_json {
+        let text = format!("{name} gets JSON, despite its name: end it with .jsonl, or write csv");
+        remarks.push(Remark::new("misnamed-output", text));
+    }
+    remarks
+}
+
+pub(crate) fn foreign_placeholder(
+    ForeignPlaceholder { typed, advice }: ForeignPlaceholder,
+) -> Remark {
+    let text = format!("{typed} is a placeholder of GNU parallel, and is not replaced: {advice}");
+    Remark::new("foreign-placeholder", text)
+}
+
+fn logs(job: &JobView) -> Option<Remark> {
+    let LoggedLines { count } = job.details.get()?;
+    let advice = match job.details.get() {
+        None => format!("see `vivat job logs {}`", job.job_id),
+        Some(TemporaryLogs { are_hidden: true }) => "a run without -o json shows it".to_owned(),
+        Some(TemporaryLogs { are_hidden: false }) => return None,
+    };
+    let lines = counted(count, "line");
+    Some(Remark::new(
+        "logs",
+        format!("tasks printed {lines} to standard error: {advice}"),
+    ))
+}
+
+fn left_files(
+    LeftFile {
+        path,
+        is_from_function,
+    }: LeftFile,
+) -> Remark {
+    let advice = if is_from_function {
+        "vivat.each(inputs, function, output) gives a function a folder for its results"
+    } else {
+        "`vivat each --output DEST` keeps what a command writes into {out}"
+    };
+    let text =
+        format!("tasks wrote files like {path}, which were deleted when they ended: {advice}");
+    Remark::new("left-files", text)
+}
