@@ -22,7 +22,7 @@ import vivat
 from vivat.command import binary
 
 Ended = subprocess.CompletedProcess[str]
-PAGE = (ROOT / "docs/delta-loads.md").read_text()
+PAGE = (ROOT / "docs/delta.md").read_text()
 
 
 @pytest.fixture(autouse=True)
@@ -294,7 +294,7 @@ def test_ledger_outlasts_checkpoints_its_own_compaction_and_a_vacuum() -> None:
     says(load(), 0, "no new files, 35 loaded before")
     assert loaded() == list(range(35))
 
-    ledger = Path(f"lake/_vivat/loads/{table.transaction_version('vivat-loads')}.json")
+    ledger = next(Path("lake/_vivat/loads").iterdir())
     ledger.write_text(ledger.read_text().replace(".csv", ".tsv"))
     assert "is damaged" in load().stderr
     ledger.unlink()

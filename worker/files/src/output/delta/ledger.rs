@@ -21,8 +21,10 @@ pub(super) const APPLICATION: &str = "vivat-loads";
 pub(super) const FOLDER: &str = "_vivat/loads/";
 const FORMAT_VERSION: u32 = 1;
 /// A ledger absorbs the one before it, unless that lists this many times more files. So a chain of
-/// a million files has at most seven ledgers.
-const SIZE_FACTOR: usize = 8;
+/// a million files has fewer than ten ledgers.
+const SIZE_FACTOR: usize = 10;
+/// A chain grows to this length before any ledger is absorbed, so that fewer loads rewrite lists.
+const SHORT_CHAIN: usize = 3;
 /// A ledger forgets the sources that were not read for the longest time.
 const SOURCES_MAX: usize = 256;
 /// What all advice says of `--overwrite`.
@@ -223,8 +225,10 @@ impl Chain {
         for (position, file) in self.files.into_values() {
             lists[position].push(file);
         }
-        while let Some(list) = lists.pop_if(|list| list.len() < SIZE_FACTOR * files.len()) {
-            files.extend(list);
+        if lists.len() >= SHORT_CHAIN {
+            while let Some(list) = lists.pop_if(|list| list.len() < SIZE_FACTOR * files.len()) {
+                files.extend(list);
+            }
         }
 
         let mut sources = Vec::from_iter(source);
@@ -440,7 +444,11 @@ mod tests {
             ),
         ] {
             let rebased = own.rebased(&folder, rival.write(&folder).unwrap()).unwrap();
-            assert_eq!(rebased.ok().map(|ledger| ledger.files.len()), files);
+            let listed = rebased.ok().map(|ledger| {
+                let id = ledger.write(&folder).unwrap();
+                Chain::read(&folder, id).unwrap().files().count()
+            });
+            assert_eq!(listed, files);
         }
     }
 }
