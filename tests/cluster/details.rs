@@ -57,6 +57,13 @@ fn remarks(job: &Value) -> Vec<&str> {
         .collect()
 }
 
+/// Returns a job's remarks with `JOB` for its id, so that they compare with those of another job.
+fn remarks_without_id(job: &Value) -> Value {
+    let id = job["job_id"].as_str().expect("a job has one");
+    let remarks = job["remarks"].to_string().replace(id, "JOB");
+    serde_json::from_str(&remarks).expect("it is still JSON")
+}
+
 /// Returns the lines with which a command reports some counters.
 fn random_counters(random: &mut StdRng, count: usize) -> String {
     let mut lines = String::new();
@@ -121,7 +128,7 @@ fn no_name_or_number_of_counters_changes_the_exit_code_the_result_or_the_remarks
                 result,
                 failures,
                 json!([
-                    job["remarks"],
+                    remarks_without_id(&job),
                     job["input_counts"],
                     job["counters"]["task.inputs.failed"]
                 ]),
