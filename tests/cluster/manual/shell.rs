@@ -139,7 +139,10 @@ fn python_step(blocks: &[Block]) -> Option<Step> {
         .filter(|block| block.language == Language::Python);
     let line = blocks.clone().next()?.line;
     let text: String = blocks.map(|block| block.text.as_str()).collect();
-    let python = python::with_modules("cloudpickle==3.* pyarrow", "cloudpickle, pyarrow.parquet")?;
+    let python = python::with_modules(
+        "cloudpickle==3.* pandas pyarrow",
+        "cloudpickle, pandas, pyarrow.parquet",
+    )?;
     let command = format!("PYTHONPATH='{ROOT}/python' '{}' -B", python.display());
     Some(Step {
         line,
