@@ -123,7 +123,7 @@ class JobFile:
                     shutil.rmtree(directory, ignore_errors=True)
 
     def _write(self, directory: Path, key: str | None, fingerprint: str | None) -> str:
-        from vivat.packing import pack
+        from vivat.packing import pack, user_contents
 
         workers = self.workers
         near = [it for it in workers or () if it["host"] == this_host()]
@@ -151,7 +151,8 @@ class JobFile:
         text = ['name = "python"', f"input = {_toml(self._inputs(shared))}"]
         text += [*self._settings(workers is None), "[side-files]"]
         text += [f"{_toml(file.name)} = {_toml(str(file))}" for file in files]
-        for program, own in self._steps(python, not _OF_FILE.search(packed)):
+        joins_files = not any(map(_OF_FILE.search, user_contents(packed)))
+        for program, own in self._steps(python, joins_files):
             text += ["[[step]]", f'program = "{program}"', "[step.params]"]
             text += [f"{_toml(name)} = {_toml(it)}" for name, it in {**own, **parameters}.items()]
         file = directory / "job.toml"

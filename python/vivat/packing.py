@@ -110,6 +110,15 @@ def pack(
     return packed.getvalue()
 
 
+def user_contents(packed: bytes) -> Iterator[bytes]:
+    """Yields what a packed file holds, except for the libraries that every job gets."""
+    libraries = tuple(f"{package.__name__}/" for package in _LIBRARIES)
+    with zipfile.ZipFile(io.BytesIO(packed)) as archive:
+        for name in archive.namelist():
+            if not name.startswith(libraries):
+                yield archive.read(name)
+
+
 def own_parts(pickler: Pickler) -> tuple[dict[str, bytes], dict[str, dict[str, Any]]]:
     """Returns the user's files that the pickled functions need, and the variables to compare."""
     own, attempts = _own_parts(pickler, None)
