@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import time
 from pathlib import Path
 from typing import Any
 
 import pytest
+from waiting import wait_until
 
 from vivat.command import binary
 
@@ -74,8 +74,7 @@ def held(order: str, *words: str) -> subprocess.Popen[bytes]:
     Path("orders").write_text(order + "\n")
     variables = {**os.environ, "VIVAT_FAILPOINTS": os.path.abspath("orders")}
     job = subprocess.Popen([binary(), "sql", *words, "--timeout=2m"], env=variables)
-    while job.poll() is None and not Path("orders.struck").exists():
-        time.sleep(0.02)
+    wait_until(lambda: job.poll() is not None or Path("orders.struck").exists(), "the fault", 150)
     if job.poll() == 0 and not Path("orders.struck").exists():
         pytest.skip("this binary has no failpoints")
     return job

@@ -14,6 +14,7 @@ from typing import Any
 import numpy
 import pytest
 from conftest import ROOT
+from waiting import wait_until
 
 import vivat
 
@@ -90,10 +91,9 @@ def test_files_of_a_job_are_private_and_go_with_its_script(tmp_path: Path) -> No
     variables = {**os.environ, "TMPDIR": str(temporary), "PYTHONPATH": str(ROOT / "python")}
     with subprocess.Popen([sys.executable, "-c", script], env=variables) as process:
         try:
-            deadline = time.monotonic() + 60
-            while not list(temporary.glob("vivat-run-*/worker/scratch/*/job/*/command/job.zip")):
-                assert time.monotonic() < deadline and process.poll() is None
-                time.sleep(0.05)
+            copy = "vivat-run-*/worker/scratch/*/job/*/command/job.zip"
+            wait_until(lambda: process.poll() is not None or list(temporary.glob(copy)), "a task")
+            assert process.poll() is None
             (archive,) = temporary.glob("vivat-job-*/job.zip")
             assert (archive.stat().st_mode | archive.parent.stat().st_mode) & 0o077 == 0
         finally:

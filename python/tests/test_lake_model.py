@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from itertools import count
@@ -20,6 +19,7 @@ from typing import NamedTuple
 import pyarrow as pa
 import pytest
 from deltalake import DeltaTable, QueryBuilder, write_deltalake
+from waiting import wait_until
 
 import vivat
 from vivat.command import binary
@@ -277,11 +277,11 @@ class Lake:
 
     def race(self, operation: Operation, point: str, rival: Operation) -> None:
         """A job that a rival overtakes either loses, or acts as if it had begun after it."""
-        deadline, before = time.monotonic() + DEADLINE_SECONDS, self.state
+        before = self.state
         with started(operation, f"{point} wait") as job:
-            while job.poll() is None and not STRUCK.read_text():
-                assert time.monotonic() < deadline, f"the job does not come to {point}"
-                time.sleep(0.01)
+            wait_until(
+                lambda: job.poll() is not None or STRUCK.read_text(), point, DEADLINE_SECONDS
+            )
             if STRUCK.read_text():
                 self.faults += 1
                 self.run(rival)

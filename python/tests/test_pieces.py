@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import gzip
 import os
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pyarrow
 import pytest
 from pyarrow import parquet
+from waiting import wait_until
 
 import vivat
 from vivat import codec, idle_slots, pieces
@@ -75,22 +74,16 @@ def test_idle_slots_get_a_remark(
 ) -> None:
     remarks: list[str] = []
 
-    def wait_until(condition: Callable[[], object]) -> None:
-        deadline = time.monotonic() + 60
-        while not condition():
-            assert time.monotonic() < deadline
-            time.sleep(0.01)
-
     def gated(batch: Any) -> Any:
         # The sandbox hides the test's files, so the gate is in the task's own directory.
         (gate := Path("gate")).touch()
-        wait_until(lambda: not gate.exists())
+        wait_until(lambda: not gate.exists(), "the open gate")
         return batch
 
     def open_gate(remark: str, **_: Any) -> None:
         remarks.append(remark)
         pattern = "cluster*/dir/*/scratch/*/job/*/command/gate"
-        wait_until(lambda: list(tmp_path.parent.glob(pattern)))
+        wait_until(lambda: list(tmp_path.parent.glob(pattern)), "the gate")
         next(tmp_path.parent.glob(pattern)).unlink()
 
     monkeypatch.setattr(idle_slots, "_PATIENCE_SECONDS", 0)
