@@ -181,3 +181,16 @@ def test_take_reads_a_pipe_once() -> None:
     text = "".join(f"{number:300}\n" for number in range(10))
     Thread(target=Path("pipe").write_text, args=[text], daemon=True).start()
     assert vivat.files("pipe", split_size="2KiB", reducers=1).map(int).take(9) == list(range(9))
+
+
+def test_known_key_runs_no_side_of_a_join_again(cluster: vivat.Cluster) -> None:
+    keyed = cluster.items([1]).key_by(abs)
+    job = keyed.join(keyed).submit("joined-once")
+    assert job.values() == [(1, (1, 1))]
+    assert keyed.join(keyed).submit("joined-once").id == job.id
+    with pytest.raises(vivat.Conflict, match=job.id):
+        keyed.join(keyed, "left").submit("joined-once")
+    assert cluster.jobs(limit=1)[0]["job_id"] == job.id
+    for dataset in cluster.datasets():
+        if dataset["name"].startswith("side-"):
+            cluster.remove(dataset["name"])

@@ -355,13 +355,7 @@ class Cluster:
 
     def find(self, key: str) -> Job | None:
         """Returns the job that was submitted with this key, or `None`."""
-        found: dict[str, str] = {}
-        seen = 0
-        while page := self.jobs(**{"from": seen, "limit": _JOBS_LISTED}):
-            for job in page:
-                if job["key"] == key:
-                    found.setdefault(job["owner"], job["job_id"])
-            seen += len(page)
+        found = self._jobs_with(key)
         if len(found) > 1:
             owners = ", ".join(f"{job} of {owner}" for owner, job in sorted(found.items()))
             raise Conflict(
@@ -371,6 +365,23 @@ class Cluster:
                 exit=4,
             )
         return next((Job(self._command, job_id) for job_id in found.values()), None)
+
+    def _own_job(self, key: str) -> Job | None:
+        """Returns the job to which a submission with this key would lead."""
+        found = self._jobs_with(key)
+        job_id = found and found.get(self.status().get("client_name"))
+        return Job(self._command, job_id) if job_id else None
+
+    def _jobs_with(self, key: str) -> dict[str | None, str]:
+        """Returns the ids of the visible jobs that have a key, by their owners."""
+        found: dict[str | None, str] = {}
+        seen = 0
+        while page := self.jobs(**{"from": seen, "limit": _JOBS_LISTED}):
+            for job in page:
+                if job["key"] == key:
+                    found.setdefault(job["owner"], job["job_id"])
+            seen += len(page)
+        return found
 
     def jobs(self, **options: Any) -> list[dict[str, Any]]:
         """Returns descriptions of jobs, the newest first. `options` are `job list` flags."""

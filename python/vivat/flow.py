@@ -291,6 +291,10 @@ class Flow(Generic[T]):
         finds it. Reusing a key with different functions, inputs or options raises `Conflict`.
         """
         fingerprint = None if key is None else _fingerprint(self, options)
+        # The cluster would report a known key only after the sides or pieces were made again.
+        has_earlier_jobs = self._sides or {**self._options, **options}.get("divide")
+        if key is not None and has_earlier_jobs and (own := self._cluster._own_job(key)):
+            return _if_same(own, key, fingerprint)
         try:
             with ExitStack() as stack:
                 flow = Staging(stack, options).resolved(self)
@@ -306,16 +310,7 @@ class Flow(Generic[T]):
             known = re.search(r"\bjob-\d+\b", error.message.replace(f"`{key}`", ""))
             if error.code != "key-conflict" or known is None:
                 raise
-        # The job's temporary files have a new path each time, so compare fingerprints instead.
-        job = self._cluster.job(known[0])
-        if job.fingerprint() != fingerprint:
-            raise Conflict(
-                f"key {key!r} belongs to {job.id}, whose functions, inputs or options differ",
-                code="key-conflict",
-                hint=f"choose another key, or take the old job with job({job.id!r})",
-                exit=4,
-            )
-        return job
+        return _if_same(self._cluster.job(known[0]), key, fingerprint)
 
     def _job(self, sink: sinks.Sink, options: Mapping[str, Any]) -> JobFile:
         plan, options = replace(self._plan, sink=sink), {**self._options, **options}
@@ -429,6 +424,19 @@ class Flow(Generic[T]):
     def _shuffled(self, shuffle: shuffles.Shuffle, around: Operation | None = None) -> Flow[Any]:
         plan = replace(self._plan, steps=(*self._plan.steps, Step(shuffle, around=around)))
         return replace(self, _plan=plan, _rank=itemgetter(1))
+
+
+def _if_same(job: Job, key: str | None, fingerprint: str | None) -> Job:
+    """Returns the job that has a key, unless it differs from the one that was submitted now."""
+    # The job's temporary files have a new path each time, so compare fingerprints instead.
+    if job.fingerprint() != fingerprint:
+        raise Conflict(
+            f"key {key!r} belongs to {job.id}, whose functions, inputs or options differ",
+            code="key-conflict",
+            hint=f"choose another key, or take the old job with job({job.id!r})",
+            exit=4,
+        )
+    return job
 
 
 def _fingerprint(flow: Flow[Any], options: Mapping[str, Any]) -> str:

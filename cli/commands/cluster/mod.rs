@@ -103,11 +103,17 @@ async fn view(app: &App) -> Result<ClusterView, Failure> {
 }
 
 fn print_status(app: &App, view: &ClusterView) -> Result<(), Failure> {
-    let own = app.identity.as_deref().map(Credential::load);
-    let expiry = own.and_then(|it| jiff::Timestamp::try_from(it.ok()?.authority_expiry()?).ok());
+    let own = app
+        .identity
+        .as_deref()
+        .and_then(|path| Credential::load(path).ok());
+    let expiry = own
+        .as_ref()
+        .and_then(|own| jiff::Timestamp::try_from(own.authority_expiry()?).ok());
     let cluster = Cluster::new(view);
     let mut json = json!(cluster);
     json["authority_expires_at"] = expiry.map(|it| it.to_string()).into();
+    json["client_name"] = own.map(|own| own.identity().name.to_string()).into();
     let expiry = expiry.map(|at| format!(", its authority expires on {}", at.strftime("%F")));
     let leader = view.leader_seat.map(|seat| format!("seat {}", seat.0));
     let leader = leader.as_deref().unwrap_or("none");
