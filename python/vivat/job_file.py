@@ -25,6 +25,7 @@ from vivat import shuffles, side_files, sinks
 from vivat.command import cleaning_up, this_host, word_of
 from vivat.errors import usage
 from vivat.job import FINGERPRINT
+from vivat.naming import default_name
 from vivat.plan import Plan
 from vivat.randomness import Capture
 
@@ -148,7 +149,10 @@ class JobFile:
             requirements.pack(self.options["requirements"], files[-1])
             parameters.setdefault("setup", json.dumps([python, files[-1].name]))
             parameters["env.VIVAT_REQUIREMENTS"] = "1"
-        text = ['name = "python"', f"input = {_toml(self._inputs(shared))}"]
+        text = [
+            f"name = {_toml(default_name(self.plan))}",
+            f"input = {_toml(self._inputs(shared))}",
+        ]
         text += [*self._settings(workers is None), "[side-files]"]
         text += [f"{_toml(file.name)} = {_toml(str(file))}" for file in files]
         joins_files = not any(map(_OF_FILE.search, user_contents(packed)))
