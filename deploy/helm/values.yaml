@@ -38,16 +38,20 @@ workers:
   # follows the memory limit of the container.
   memoryMiB: 1024
   commandMemoryMiB: 512
+  # With `keep`, jobs cannot use the role of a worker's pod or node for object stores.
+  ownCredentials: share
 
 # The secrets with what `vivat cluster init` made: authority.pem, admin.pem and the password with
-# which workers join. With the component cert-manager, only the last one is needed.
+# which workers join. With the component cert-manager, only the password is needed.
 secrets:
   authority: vivat-authority
   admin: vivat-admin
   party: vivat-party
+  # For the component secrets: it has a key NAME.toml for each secret that jobs may name.
+  jobs: vivat-secrets
 
-# More parts, from deploy/k8s/components: autoscaling, backup, cert-manager, ingress, monitoring.
-# Import the dashboard by hand.
+# More parts, from deploy/k8s/components: autoscaling, backup, cert-manager, ingress, monitoring,
+# secrets. Import the dashboard by hand.
 components: []
 
 # For the component ingress: the name under which browsers find the page, and the cluster issuer of

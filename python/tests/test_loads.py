@@ -420,6 +420,9 @@ def test_cron_job_of_the_manual_loads_each_file_once() -> None:
     Path("logs").mkdir()
     Path("logs/monday.gz").write_bytes(gzip.compress((ROOT / "data/input/access.log").read_bytes()))
 
+    (secret,) = re.findall(r"```toml.*\n([^`]+)```", (ROOT / "docs/kubernetes.md").read_text())
+    Path("lake.toml").write_text(secret)
+
     # The arguments of the CronJob, with folders in the place of its buckets.
     (arguments,) = re.findall(r"args:\n((?: +- .*\n)+)", PAGE)
     words = [shlex.split(line.strip()[2:])[0] for line in arguments.splitlines()]

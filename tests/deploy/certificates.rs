@@ -1,33 +1,16 @@
 //! Checks the components for cert-manager: pods must find what it makes, and Vivat must accept it.
 
-use std::fs;
-use std::process::Command;
-
 use serde_json::{Value, json};
 use vivat_shared::identity::{Access, Identity, Role};
 
 use crate::rendered::{Rendered, containers};
 
-/// An overlay without secrets of its own.
-const OVERLAY: &str = "\
-resources: [../base]
-components: [../components/cert-manager, ../components/ingress]
-";
-
 fn overlay() -> Option<Rendered> {
-    let copy = tempfile::tempdir().expect("a temporary directory can be made");
-    let mut command = Command::new("cp");
-    command.arg("-r").arg(crate::path("deploy/k8s"));
-    let copied = command.arg(copy.path()).status();
-    assert!(copied.is_ok_and(|copied| copied.success()), "{command:?}");
-    let folder = copy.path().join("k8s/certified");
-    fs::create_dir(&folder).expect("the folder is new");
-    fs::write(folder.join("kustomization.yaml"), OVERLAY).expect("the file can be written");
-    Rendered::folder(&folder)
+    Rendered::base_with(&["cert-manager", "ingress"])
 }
 
 /// Returns the name of the secret that pods mount in this directory.
-fn mounted<'a>(rendered: &'a Rendered, maker: &str, directory: &str) -> &'a Value {
+pub fn mounted<'a>(rendered: &'a Rendered, maker: &str, directory: &str) -> &'a Value {
     let mut pods = rendered.pods();
     let (_, pod) = pods.find(|(name, _)| *name == maker).expect("the pod");
     let mut mounts = containers(pod).filter_map(|it| it["volumeMounts"].as_array());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use crate::certificates::mounted;
 use crate::kubernetes::assert_memory_suffices;
 use crate::rendered::{Rendered, containers};
 
@@ -23,8 +24,8 @@ fn by_name(objects: Vec<Value>) -> BTreeMap<String, Value> {
 
 /// Returns what kustomize makes of the base, without the hashes in the names of settings. The chart
 /// has an annotation instead.
-fn base() -> Option<Vec<Value>> {
-    let rendered = Rendered::folder(&crate::path("deploy/k8s/base"))?;
+fn base_with(components: &[&str]) -> Option<Vec<Value>> {
+    let rendered = Rendered::base_with(components)?;
     let mut objects = Value::from(rendered.objects.clone()).to_string();
     for settings in rendered.all("ConfigMap") {
         let name = settings["metadata"]["name"].as_str().expect("a name");
@@ -36,7 +37,17 @@ fn base() -> Option<Vec<Value>> {
 
 #[test]
 fn chart_makes_the_objects_of_the_base_unless_values_say_otherwise() {
-    let (Some(base), Some(chart)) = (base(), Rendered::chart(&json!({}))) else {
+    assert_chart_equals_base(&json!({}), &[]);
+}
+
+/// Helm cannot apply the component's patch, so the chart repeats it.
+#[test]
+fn chart_mounts_the_secrets_of_jobs_as_the_component_does() {
+    assert_chart_equals_base(&json!({"components": ["secrets"]}), &["secrets"]);
+}
+
+fn assert_chart_equals_base(values: &Value, components: &[&str]) {
+    let (Some(base), Some(chart)) = (base_with(components), Rendered::chart(values)) else {
         return;
     };
     let (base, chart) = (by_name(base), by_name(chart.objects));
@@ -54,7 +65,7 @@ fn values_of_the_chart_reach_its_objects() {
         "masters": {"storage": "20Gi", "memory": "2Gi"},
         "workers": {"replicas": 5, "storage": "500Gi", "slots": 4, "memoryMiB": 2048},
         "secrets": {"party": "guests"},
-        "components": ["autoscaling", "backup", "monitoring"],
+        "components": ["autoscaling", "backup", "monitoring", "secrets"],
     });
     let Some(chart) = Rendered::chart(&values) else {
         return;
@@ -88,6 +99,30 @@ fn values_of_the_chart_reach_its_objects() {
         let image = container["image"].as_str().expect("a text");
         let is_ours = image.starts_with("registry.example.org/vivat-") && image.ends_with(":1.2.3");
         assert!(is_ours || image.starts_with("busybox:"), "{image}");
+    }
+}
+
+#[test]
+fn secrets_of_jobs_are_on_workers_alone() {
+    let values = json!({
+        "workers": {"ownCredentials": "keep"},
+        "secrets": {"jobs": "team-keys"},
+        "components": ["backup", "secrets"],
+    });
+    let Some(chart) = Rendered::chart(&values) else {
+        return;
+    };
+    assert_eq!(mounted(&chart, "vivat-worker", "/secrets"), "team-keys");
+    assert_eq!(chart.yaml.matches("team-keys").count(), 1);
+
+    let pod = &chart.one("StatefulSet", "vivat-worker")["spec"]["template"]["spec"];
+    let variables = pod["containers"][0]["env"].as_array().unwrap();
+    for (name, value) in [
+        ("VIVAT_WORKER_SECRETS", "/secrets"),
+        ("VIVAT_WORKER_OWN_CREDENTIALS", "keep"),
+    ] {
+        let variable = json!({"name": name, "value": value});
+        assert!(variables.contains(&variable), "{variables:?}");
     }
 }
 

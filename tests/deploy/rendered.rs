@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use vivat_testkit::python;
 
@@ -52,6 +52,21 @@ impl Rendered {
             rendered.get_or_init(|| overlay);
         }
         rendered.get()
+    }
+
+    /// Renders an overlay of the base with these components, and without secrets of its own.
+    pub fn base_with(components: &[&str]) -> Option<Self> {
+        let copy = copy_manifests();
+        let folder = copy.path().join("k8s/custom");
+        let components: Vec<String> = components
+            .iter()
+            .map(|name| format!("../components/{name}"))
+            .collect();
+        let overlay = json!({"resources": ["../base"], "components": components});
+        std::fs::create_dir(&folder).expect("the folder is new");
+        std::fs::write(folder.join("kustomization.yaml"), overlay.to_string())
+            .expect("the file can be written");
+        Self::folder(&folder)
     }
 
     /// Renders a folder as `kubectl apply -k` would do it. Returns `None` and prints the
@@ -150,14 +165,19 @@ pub fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
     lists.flatten()
 }
 
-/// Copies the manifests to a temporary folder and adds the secrets that users must
-/// create.
-fn with_secrets(overlay: &str) -> TempDir {
+fn copy_manifests() -> TempDir {
     let copy = tempfile::tempdir().expect("a temporary directory can be made");
     let source = crate::path("deploy/k8s");
     let mut command = Command::new("cp");
     let copied = command.arg("-r").arg(source).arg(copy.path()).status();
     assert!(copied.is_ok_and(|copied| copied.success()), "{command:?}");
+    copy
+}
+
+/// Copies the manifests to a temporary folder and adds the secrets that users must
+/// create.
+fn with_secrets(overlay: &str) -> TempDir {
+    let copy = copy_manifests();
     let overlays = copy.path().join("k8s/overlays");
     // The folder does not exist yet, as in the instructions of docs/kubernetes.md.
     let secrets = overlays.join(overlay).join("secrets");

@@ -42,6 +42,13 @@
       {{- $memory := printf "%dMi" (add $workers.memoryMiB 256 $commands) }}
       {{- $resources := dict "cpu" (toString $workers.slots) "memory" $memory }}
       {{- $_ := set $container "resources" (dict "requests" $resources "limits" $resources) }}
+      {{- $credentials := toString (dig "ownCredentials" "share" $workers) }}
+      {{- if eq $credentials "keep" }}
+        {{- $variable := dict "name" "VIVAT_WORKER_OWN_CREDENTIALS" "value" $credentials }}
+        {{- $_ := set $container "env" (append $container.env $variable) }}
+      {{- else if ne $credentials "share" }}
+        {{- fail (printf "workers.ownCredentials is %q: write share or keep" $credentials) }}
+      {{- end }}
     {{- end }}
     {{- $_ := set (first $claims).spec.resources.requests "storage" $storage }}
     {{- /* Other settings restart the pods, one by one. */}}
@@ -107,5 +114,17 @@
         {{- $_ := set .secret "secretName" (get $values.secrets $part | required $part) }}
       {{- end }}
     {{- end }}
+  {{- end }}
+
+  {{- if and (eq $object.kind "StatefulSet") (eq $name "vivat-worker") (has "secrets" $values.components) }}
+    {{- /* The patch of components/secrets. With --reuse-values, an older release has no secrets.jobs. */}}
+    {{- $pod := $spec.template.spec }}
+    {{- $container := first $pod.containers }}
+    {{- $variable := dict "name" "VIVAT_WORKER_SECRETS" "value" "/secrets" }}
+    {{- $mount := dict "name" "secrets" "mountPath" "/secrets" "readOnly" true }}
+    {{- $secret := dict "secretName" (default "vivat-secrets" $values.secrets.jobs) "defaultMode" 0440 "optional" true }}
+    {{- $_ := set $container "env" (append $container.env $variable) }}
+    {{- $_ := set $container "volumeMounts" (append $container.volumeMounts $mount) }}
+    {{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "secrets" "secret" $secret)) }}
   {{- end }}
 {{- end }}
