@@ -3,6 +3,8 @@
 with real_store.started(folder) as store:
     store.put("in/a.txt", b"one")
     subprocess.run([...], env={**os.environ, **store.environment()})
+
+`Admin` adds private buckets and accounts. It needs MinIO's client `mc`.
 """
 
 from __future__ import annotations
@@ -12,6 +14,7 @@ import os
 import secrets
 import socket
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
@@ -76,6 +79,60 @@ class Store:
             content = answer.read()
         assert answer.status == 200, f"{method} {path}: {content!r}"
         return content
+
+
+@dataclass(frozen=True)
+class Admin:
+    """The server's root user. Paths begin with a bucket."""
+
+    store: Store
+    home: Path
+
+    def add_account(self, prefix: str) -> dict[str, str]:
+        """Returns the variables of a new account for only a prefix, like `ann/` or `ann/in/`."""
+        bucket, _, keys = prefix.partition("/")
+        name, password = secrets.token_hex(10), secrets.token_hex(16)
+        listing = {"Action": "s3:ListBucket", "Resource": f"arn:aws:s3:::{bucket}"}
+        limit = {"Condition": {"StringLike": {"s3:prefix": f"{keys}*"}}} if keys else {}
+        objects = {
+            "Action": ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"],
+            "Resource": f"arn:aws:s3:::{prefix}*",
+        }
+        rules = [{"Effect": "Allow", **rule} for rule in ({**listing, **limit}, objects)]
+        policy = json.dumps({"Version": "2012-10-17", "Statement": rules}).encode()
+
+        self._mc("mb", "--ignore-existing", f"store/{bucket}")
+        self._mc("admin", "user", "add", "store", name, password)
+        self._mc("admin", "policy", "create", "store", name, "/dev/stdin", stdin=policy)
+        self._mc("admin", "policy", "attach", "store", name, "--user", name)
+        return {
+            "AWS_ACCESS_KEY_ID": name,
+            "AWS_SECRET_ACCESS_KEY": password,
+            "AWS_ENDPOINT_URL": self.store.endpoint,
+            "AWS_ALLOW_HTTP": "true",
+        }
+
+    def remove_account(self, variables: dict[str, str]) -> None:
+        self._mc("admin", "user", "remove", "store", variables["AWS_ACCESS_KEY_ID"])
+
+    def put(self, path: str, content: bytes) -> None:
+        with tempfile.NamedTemporaryFile(buffering=0) as file:
+            file.write(content)
+            self._mc("cp", file.name, f"store/{path}")
+
+    def files(self, folder: str) -> dict[str, bytes]:
+        with tempfile.TemporaryDirectory() as copy:
+            self._mc("mirror", f"store/{folder}/", copy)
+            paths = filter(Path.is_file, Path(copy).rglob("*"))
+            return {str(path.relative_to(copy)): path.read_bytes() for path in paths}
+
+    def _mc(self, *words: str, stdin: bytes = b"") -> None:
+        host = f"http://{USER}:{self.store.password}@127.0.0.1:{self.store.port}"
+        environment = {"PATH": os.environ["PATH"], "HOME": str(self.home), "MC_HOST_store": host}
+        done = subprocess.run(
+            ["mc", *words], input=stdin, env=environment, capture_output=True, timeout=120
+        )
+        assert done.returncode == 0, done
 
 
 @contextmanager

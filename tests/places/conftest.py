@@ -1,7 +1,7 @@
 """Runs each test over the places that VIVAT_TEST_PLACES names; docs/testing.md has its form.
 
 A test gets every place by the argument `place`, and some of them by `folder`, `local_folder`,
-`twice_mounted` or `bucket`.
+`twice_mounted`, `bucket` or `team`.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def applies(fixtures: list[str], name: object) -> bool:
         return name == "local"
     if "folder" in fixtures:
         return name != "minio"
-    return "bucket" not in fixtures or name == "minio"
+    return name == "minio" or not {"bucket", "team"} & set(fixtures)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
