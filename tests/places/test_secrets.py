@@ -176,7 +176,7 @@ def test_job_that_names_the_secret_of_another_user_never_starts(team: Team) -> N
     words = ["word-count", "s3://ann/in.csv", "--secret=ann"]
     job = team.run("bob", "submit", *words)
     assert "wordofann" in team.run("ann", "run", *words)
-    assert "secret" in team.run("bob", "job", "why", job)
+    assert "the secret ann for bob (--secrets): 0" in team.run("bob", "job", "why", job)
     assert team.view("job", "show", job)["attempts"]["started"] == 0
     team.run("bob", "job", "cancel", job, "--yes")
 

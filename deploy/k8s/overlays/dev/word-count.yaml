@@ -1,5 +1,6 @@
 # The template of a first job, whose log is the result. It never runs by itself:
 #   kubectl -n vivat create job word-count --from=cronjob/word-count
+# It borrows the admin's identity. Give real jobs their own, as the CronJob of docs/delta.md has.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
