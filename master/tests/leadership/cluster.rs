@@ -81,8 +81,17 @@ impl Cluster {
         .await
     }
 
-    /// Returns a seat that does not lead now.
+    /// Waits until all masters know the leader, and returns a seat that does not lead.
     pub async fn follower(&self) -> u32 {
+        // A leader serves as soon as a majority follows it. The third master may hear of it later.
+        eventually("every master is ready", async || {
+            let mut masters = self.masters.values();
+            masters
+                .all(|master| master.unready().is_none())
+                .then_some(())
+        })
+        .await;
+
         let leader = self.leader().await;
         let mut others = self.masters.keys().copied().filter(|seat| *seat != leader);
         others.next().expect("a cluster has followers")

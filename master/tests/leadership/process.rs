@@ -38,8 +38,8 @@ async fn every_master_is_live_and_ready_and_only_the_leader_leads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn any_master_tells_of_all_and_of_one_that_is_gone() {
     let mut cluster = Cluster::start().await;
-    let leader = cluster.leader().await;
     let gone = cluster.follower().await;
+    let leader = cluster.leader().await;
     cluster.kill(gone);
     let asked = (0..3)
         .find(|seat| *seat != leader && *seat != gone)
