@@ -72,6 +72,14 @@ enum StagedLedger {
     Swept,
 }
 
+/// What has come of putting a job's ledger on top of the table's last one.
+enum Rebase {
+    /// It is there already, or the job has none.
+    Needless,
+    Done(Box<Ledger>),
+    Lost(Conflict),
+}
+
 impl Staged {
     /// Returns the files that only its commit would name. The rejected ones may be a later plan's.
     fn own_files(&self) -> Vec<String> {
@@ -107,6 +115,7 @@ impl DeltaTable {
         let mut staged = self.staged(tasks, ledger_id);
 
         let mut log = delta_log::open(self.store.clone()).map_err(failed)?;
+        let mut small_files = None;
         for race in 0..RACES_MAX {
             let version = log.refresh().map_err(failed)?;
             let found = log.transaction(&self.application()).map_err(failed)?;
@@ -136,8 +145,9 @@ impl DeltaTable {
                 return self.give_up(conflict, staged);
             }
             let rebased = match self.rebase(log.as_ref(), staged) {
-                Ok(Ok(rebased)) => rebased,
-                Ok(Err(conflict)) => return self.give_up(conflict, staged),
+                Ok(Rebase::Needless) => None,
+                Ok(Rebase::Done(ledger)) => Some(*ledger),
+                Ok(Rebase::Lost(conflict)) => return self.give_up(conflict, staged),
                 // Still later loads have deleted the rival's ledger.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && race + 1 < RACES_MAX => {
                     continue;
@@ -150,13 +160,18 @@ impl DeltaTable {
                 return Ok(CommitEnd::Done(Details::default()));
             }
 
-            let details = self
+            // Counting reads the checkpoint, which would make the job lose the next race, too.
+            if race == 0 && self.if_exists == IfExists::Append {
+                small_files = self.small_files(log.as_ref());
+            }
+            let mut details = self
                 .describe(log.as_ref(), version, staged)
                 .map_err(failed)?;
             if self
                 .publish(log.as_mut(), staged, rebased.as_ref(), &writer, commits)
                 .map_err(failed)?
             {
+                details.extend(small_files);
                 return Ok(CommitEnd::Done(details));
             }
             let pause_ms = rand::random_range(0..=race * PAUSE_STEP_MS);
@@ -248,20 +263,19 @@ impl DeltaTable {
     }
 
     /// Returns the job's ledger on top of the last one, if another load has committed meanwhile.
-    fn rebase(
-        &self,
-        log: &dyn DeltaLog,
-        staged: &Staged,
-    ) -> io::Result<Result<Option<Ledger>, Conflict>> {
+    fn rebase(&self, log: &dyn DeltaLog, staged: &Staged) -> io::Result<Rebase> {
         let own = match &staged.ledger {
-            StagedLedger::None => return Ok(Ok(None)),
-            StagedLedger::Swept => return Ok(Err(Conflict::Load)),
+            StagedLedger::None => return Ok(Rebase::Needless),
+            StagedLedger::Swept => return Ok(Rebase::Lost(Conflict::Load)),
             StagedLedger::Written(_, own) => own,
         };
         Ok(match log.transaction(ledger::APPLICATION)? {
-            last if last == own.parent() => Ok(None),
-            Some(last) => own.rebased(self.store.as_ref(), last)?.map(Some),
-            None => Err(Conflict::Load),
+            last if last == own.parent() => Rebase::Needless,
+            Some(last) => match own.rebased(self.store.as_ref(), last)? {
+                Ok(ledger) => Rebase::Done(Box::new(ledger)),
+                Err(conflict) => Rebase::Lost(conflict),
+            },
+            None => Rebase::Lost(Conflict::Load),
         })
     }
 
@@ -343,9 +357,6 @@ impl DeltaTable {
             return Ok(details);
         };
 
-        if self.if_exists == IfExists::Append {
-            details.extend(self.small_files(log));
-        }
         if self.output.adds_columns {
             details.extend(before.add_columns(&commit.definition)?);
         }
