@@ -5,6 +5,7 @@ pub(crate) mod frequencies;
 pub(crate) mod intervals;
 mod json;
 pub(crate) mod patterns;
+pub(crate) mod quantiles;
 mod regexp;
 pub(crate) mod replacements;
 pub(crate) mod strptime;

@@ -8,6 +8,7 @@ use datafusion::execution::{FunctionRegistry, SessionStateBuilder};
 use datafusion::prelude::{SessionConfig, SessionContext};
 
 use super::rules::correlated_in::CorrelatedIn;
+use super::rules::distinct_keys::LeastSortKeys;
 use super::rules::extremes::UnsortedExtremes;
 use super::rules::inherited_order::InheritOrder;
 use super::rules::integers::{CheckedArithmetic, CheckedSums};
@@ -15,11 +16,11 @@ use super::rules::joins;
 use super::rules::lateral::InlineLateral;
 use super::rules::logarithms::WholeLogarithms;
 use super::rules::lookups::AggregateLookups;
+use super::rules::mixed_orders::MixedOrders;
 use super::rules::moving_frames::MovingFrames;
 use super::rules::multisets::CountCopies;
 use super::rules::nan::OneNan;
 use super::rules::operands::OperandTypes;
-use super::rules::shares::RaisedShares;
 use super::rules::times::ZonedTimestamps;
 use super::rules::zeros::OneZero;
 use super::tuning::{MemoryStrategy, Tuning};
@@ -38,11 +39,13 @@ pub(crate) fn session(tuning: Tuning) -> Result<SessionContext> {
         .with_type_planner(Arc::new(ZonedTimestamps))
         .with_default_features()
         .with_physical_optimizer_rules(joins::rules(tuning))
+        .with_analyzer_rule(Arc::new(LeastSortKeys))
         .with_analyzer_rule(Arc::new(InlineLateral))
         .with_analyzer_rule(Arc::new(AggregateLookups))
         .with_analyzer_rule(Arc::new(CountCopies))
         .with_analyzer_rule(Arc::new(OneZero))
         .with_analyzer_rule(Arc::new(InheritOrder))
+        .with_analyzer_rule(Arc::new(MixedOrders))
         .with_analyzer_rule(Arc::new(MovingFrames))
         .with_analyzer_rule(Arc::new(UnsortedExtremes))
         .with_analyzer_rule(Arc::new(CheckedSums));
@@ -51,13 +54,15 @@ pub(crate) fn session(tuning: Tuning) -> Result<SessionContext> {
     session.register_function_rewrite(Arc::new(WholeLogarithms))?;
     session.register_function_rewrite(Arc::new(functions::replacements::PlainDollars))?;
     session.register_function_rewrite(Arc::new(OneNan))?;
-    session.register_function_rewrite(Arc::new(RaisedShares))?;
     session.register_function_rewrite(Arc::new(OneZero))?;
     session.register_function_rewrite(Arc::new(CorrelatedIn))?;
     for function in functions::own() {
         FunctionRegistry::register_udf(&mut session, function)?;
     }
-    for function in functions::frequencies::functions() {
+    for function in functions::frequencies::functions()
+        .into_iter()
+        .chain(functions::quantiles::functions())
+    {
         FunctionRegistry::register_udaf(&mut session, function)?;
     }
     Ok(session)

@@ -29,7 +29,8 @@ use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::WriterProperties;
 use vivat_engine::written_row;
 
-use crate::types::texts::{JsonOfQuery, JsonOfTexts, TRIMMED, query_texts, texts, write_rows};
+use crate::plan::differences::WatchedJson;
+use crate::types::texts::{JsonOfTexts, TRIMMED, query_texts, texts, write_rows};
 use crate::types::{conform, strict_cast};
 
 pub(crate) use self::layout::Layout;
@@ -214,7 +215,7 @@ impl Sink {
                 if self.is_of_program {
                     writer = writer.with_encoder_factory(Arc::new(JsonOfTexts));
                 } else {
-                    writer = writer.with_encoder_factory(Arc::new(JsonOfQuery));
+                    writer = writer.with_encoder_factory(Arc::new(WatchedJson));
                 }
                 let mut writer = writer.build::<_, LineDelimited>(Vec::new());
                 writer.write(&batch)?;

@@ -20,3 +20,6 @@ pub(crate) use parse::{Parsed, check, check_condition, condition, deep_thread, s
 pub use parse::{Statement, is_complete, statements};
 pub use upkeep::{History, Vacuum};
 pub(crate) use upkeep::{TARGET, condition_text};
+
+/// Begins the names of the items that are added to a `select` only to sort it.
+pub(crate) const SORT_KEY: &str = "vivat:key";

@@ -35,6 +35,7 @@ power: n ^ 2 from t
 `desc`: first(n order by gap desc) from t group by k
 `desc`: list(n order by gap desc) from t
 `desc`: string_agg(word order by gap desc) from t
+`desc`: string_agg(word order by n), string_agg(word order by gap desc) from t
 list_sort: list_sort([n, gap]) from t
 substr: substr(word, -2) from t
 wildcards: word similar to 'c%' from t
@@ -106,4 +107,55 @@ fn watched_groups_keep_the_released_answers() {
          group by k order by k",
         "a,b,c|2.333333,,2|4.000000,4.000000,1",
     );
+}
+
+#[test]
+fn literal_in_quotes_adds_no_places_to_values_that_are_only_shown() {
+    Files::new(&[("t.csv", TABLE)]).gives(
+        "select case n when 4 then '3.10' else k end a, ifnull(gap, '0.5') b from 't.csv' \
+         group by n, a, b order by n",
+        "a,b|1,1|3.10,0.5|1,3|2,4",
+    );
+}
+
+#[test]
+fn float_that_becomes_null_in_json_gets_a_remark() {
+    let files = Files::new(&[("t.csv", TABLE)]);
+    for (selected, format, expected) in [
+        ("1e0 / (n - 7) from 't.csv'", "jsonl", 1),
+        ("[{'x': 'nan'::float}]", "jsonl", 1),
+        ("1e0 / (n - 7) from 't.csv'", "csv", 0),
+        ("(1e0 / (n - 7))::text, 1e0 / gap from 't.csv'", "jsonl", 0),
+    ] {
+        files.run(&format!("select {selected}"), format).unwrap();
+        let details = files.ran.take().details;
+        let found = details
+            .all::<DialectRemark>()
+            .filter(|remark| remark.text.contains("null in JSON"));
+        assert_eq!(found.count(), expected, "{selected} as {format}");
+    }
+}
+
+#[test]
+fn watched_cast_skips_only_the_row_groups_that_rounding_would_skip_too() {
+    let files = Files::new(&[]);
+    files.save("t.parquet", "parquet", "from (values (3.6), (3.7)) t(x)");
+    // The watch would remark on any row that is read.
+    for (condition, is_read) in [
+        ("x::int > 3", true),
+        ("x::int = 4", true),
+        ("x::int > 4", false),
+        ("2 > try_cast(x as bigint)", false),
+        ("x::int = 0 or x::int between 5 and 9", false),
+        ("x::int in (9, 5, 7, 11)", false),
+    ] {
+        let query = format!("select count(*) n from 't.parquet' where {condition}");
+        assert_eq!(files.answer(ONE_TASK, &query), "n|0");
+        let details = files.ran.take().details;
+        assert_eq!(
+            details.all::<DialectRemark>().count(),
+            usize::from(is_read),
+            "{condition}"
+        );
+    }
 }

@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 use vivat_engine::delta_log::{AddedFile, Commit, Removes};
 use vivat_engine::table_files::RewriteKind;
 
-use super::changes::{READS_TABLE, for_each_file, plain_path};
+use super::changes::READS_TABLE;
+use super::replay::{for_each_file, plain_path};
 use super::schema::{columns, from_snapshot};
 use crate::delta::engine::DeltaEngine;
 use crate::types::contains;
@@ -140,11 +141,13 @@ impl Encoder<'_> {
         });
 
         let mut count = 0;
-        for_each_file(snapshot, self.engine, None, |path, file| {
-            if wanted.as_mut().is_none_or(|wanted| wanted.remove(path)) {
-                self.push("remove", &self.remove(file));
+        for_each_file(snapshot, self.engine, None, |file: Value| {
+            let path = plain_path(file["path"].as_str().unwrap_or_default());
+            if wanted.as_mut().is_none_or(|wanted| wanted.remove(&path)) {
+                self.push("remove", &self.remove(&file));
                 count += 1;
             }
+            Ok(())
         })?;
         match wanted.iter().flatten().next() {
             Some(path) => Err(KernelError::generic(format!(

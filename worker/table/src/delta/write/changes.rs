@@ -1,22 +1,15 @@
 //! Finds in a log what other writers have done. The caller decides what follows from it.
 
 use std::collections::HashSet;
-use std::ops::RangeInclusive;
-use std::sync::Arc;
 
-use delta_kernel::engine::to_json_bytes;
-use delta_kernel::expressions::Predicate;
 use delta_kernel::snapshot::SnapshotRef;
 use delta_kernel::{KernelError, KernelResult};
-use percent_encoding::percent_decode_str;
-use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::Value;
 use vivat_engine::delta_log::{RivalChange, TableFolder};
 use vivat_engine::table_files::{Rewrite, RewriteKind};
 use vivat_shared::details::{StaleLedger, StaleReason};
 
-use super::storage::commit_name;
+use super::replay::{FileAction, for_each_file, plain_path, read_versions};
 use crate::delta::engine::DeltaEngine;
 
 /// In the `commitInfo` of a query that has read the table which it writes.
@@ -25,75 +18,6 @@ pub(super) const READS_TABLE: &str = "vivatReadsTable";
 const BATCH_VERSIONS: u64 = 16;
 /// How far back a load looks for the load before it.
 const LOOK_BACK_VERSIONS: u64 = 256;
-
-/// A line of a commit.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Action {
-    add: Option<FileAction>,
-    remove: Option<FileAction>,
-    protocol: Option<IgnoredAny>,
-    #[serde(default)]
-    txn: Value,
-    #[serde(default)]
-    commit_info: Value,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct FileAction {
-    path: String,
-    data_change: bool,
-}
-
-/// Returns the actions of each version, or `None` for one that the log lacks.
-fn read_versions(
-    folder: &dyn TableFolder,
-    versions: RangeInclusive<u64>,
-) -> std::io::Result<Vec<Option<Vec<Action>>>> {
-    let names: Vec<String> = versions.map(commit_name).collect();
-    let mut all = Vec::new();
-    for lines in folder.get_all(&Vec::from_iter(names.iter().map(String::as_str)))? {
-        let actions = lines.map(|lines| {
-            serde_json::Deserializer::from_slice(&lines)
-                .into_iter()
-                .collect::<Result<_, _>>()
-        });
-        all.push(actions.transpose()?);
-    }
-    Ok(all)
-}
-
-/// Returns a path of the log without escapes, because writers differ in what they escape.
-pub(super) fn plain_path(path: &str) -> String {
-    percent_decode_str(path).decode_utf8_lossy().into_owned()
-}
-
-/// Visits the files of a version that may match: the plain path of each, and the kernel's row.
-pub(super) fn for_each_file(
-    snapshot: &SnapshotRef,
-    engine: &DeltaEngine,
-    predicate: Option<Predicate>,
-    mut visit: impl FnMut(&str, &Value),
-) -> KernelResult<()> {
-    let scan = snapshot
-        .clone()
-        .scan_builder()
-        .with_predicate(predicate.map(Arc::new))
-        .without_row_transforms()
-        .build()?;
-    for batch in scan.scan_metadata(engine)? {
-        let lines = to_json_bytes(std::iter::once(Ok(batch?.scan_files)))?;
-        for file in serde_json::Deserializer::from_slice(&lines).into_iter() {
-            let file: Value = file.map_err(KernelError::MalformedJson)?;
-            visit(
-                &plain_path(file["path"].as_str().unwrap_or_default()),
-                &file,
-            );
-        }
-    }
-    Ok(())
-}
 
 /// Returns what has happened after a version, up to `snapshot`.
 pub(super) fn since(
@@ -127,7 +51,7 @@ pub(super) fn since(
     if adds
         .clone()
         .chain(removes.clone())
-        .any(|file| file.data_change)
+        .any(|file| file.changes_rows())
     {
         changes.push(RivalChange::Rows);
     }
@@ -138,7 +62,7 @@ pub(super) fn since(
     // A new deletion vector removes the file with its old one.
     let removed: HashSet<String> = removes.map(|file| plain_path(&file.path)).collect();
     let added: HashSet<String> = adds
-        .filter(|file| file.data_change)
+        .filter(|file| file.changes_rows())
         .map(|file| plain_path(&file.path))
         .collect();
     if rewrite
@@ -169,8 +93,9 @@ fn may_match(
         return Ok(true);
     };
     let mut matches = false;
-    for_each_file(snapshot, engine, Some(predicate), |path, _| {
-        matches |= paths.contains(path)
+    for_each_file(snapshot, engine, Some(predicate), |file: FileAction| {
+        matches |= paths.contains(&plain_path(&file.path));
+        Ok(())
     })?;
     Ok(matches)
 }
@@ -193,7 +118,8 @@ pub(super) fn stale_ledger(
             };
             let names_ledger = actions
                 .iter()
-                .any(|action| action.txn["appId"] == application);
+                .filter_map(|action| action.txn.as_ref())
+                .any(|txn| txn.app_id == application);
             let reason = actions
                 .iter()
                 .find_map(|action| stale_reason(&action.commit_info, names_ledger));

@@ -5,6 +5,7 @@ mod changes;
 mod facts;
 mod log;
 mod reach;
+mod replay;
 mod schema;
 mod storage;
 mod upkeep;

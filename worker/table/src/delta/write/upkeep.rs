@@ -7,9 +7,8 @@ use std::{io, iter};
 use datafusion::arrow::array::{Array, AsArray, BooleanArray, RecordBatch, StructArray};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::datatypes::Int64Type;
-use delta_kernel::actions::deletion_vector::DeletionVectorDescriptor;
 use delta_kernel::actions::get_commit_schema;
-use delta_kernel::engine::{to_json_bytes, writer_options};
+use delta_kernel::engine::writer_options;
 use delta_kernel::snapshot::{Snapshot, SnapshotRef};
 use delta_kernel::table_features::TableFeature;
 use delta_kernel::{FilteredEngineData, KernelError, KernelResult};
@@ -17,11 +16,12 @@ use parquet::arrow::ArrowWriter;
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use url::Url;
 use vivat_engine::delta_upkeep::{CommitContents, LogUpkeep, Retention, Tombstone, Transaction};
 
 use super::log::{Log, into_io};
+use super::replay::{
+    Action, FileAction, damaged, decode_rows, for_each_file, read_versions, scan_files,
+};
 use super::storage::{LAST_CHECKPOINT, ROOT, commit_name};
 use crate::delta::engine::record_batch;
 
@@ -42,49 +42,10 @@ const SHARING_FEATURES: [TableFeature; 7] = [
     TableFeature::IcebergNativeV4Preview,
 ];
 
-/// A line of the log, as far as a vacuum needs it.
-#[derive(Deserialize)]
-struct Action {
-    add: Option<FileAction>,
-    remove: Option<FileAction>,
-    cdc: Option<FileAction>,
-    txn: Option<TransactionAction>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct FileAction {
-    path: String,
-    deletion_vector: Option<DeletionVectorDescriptor>,
-    deletion_timestamp: Option<i64>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct TransactionAction {
-    app_id: String,
-    version: i64,
-    last_updated: Option<i64>,
-}
-
 /// The file that tells readers where to begin their listing.
 #[derive(Deserialize)]
 struct Hint {
     version: u64,
-}
-
-impl FileAction {
-    /// Returns the URI of the file, and that of its deletion vector if that is a file.
-    fn into_uris(self) -> KernelResult<Vec<String>> {
-        let mut uris = vec![self.path];
-        if let Some(vector) = self.deletion_vector
-            && let Some(url) = vector.absolute_path(&Url::parse(ROOT)?)?
-        {
-            let url = url.as_str();
-            uris.push(url.strip_prefix(ROOT).unwrap_or(url).to_owned());
-        }
-        Ok(uris)
-    }
 }
 
 impl LogUpkeep for Log {
@@ -127,17 +88,11 @@ impl LogUpkeep for Log {
     }
 
     fn commits(&self, versions: &[u64]) -> io::Result<Vec<Option<CommitContents>>> {
-        let names: Vec<String> = versions.iter().copied().map(commit_name).collect();
-        let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        iter::zip(&names, self.folder.get_all(&names)?)
-            .map(|(name, lines)| {
-                let contents = lines.as_deref().map(decode_commit).transpose();
-                contents.map_err(|error| {
-                    io::Error::new(
-                        io::ErrorKind::InvalidData,
-                        format!("{name} is damaged: {error}"),
-                    )
-                })
+        let found = read_versions(&*self.folder, versions.iter().copied())?;
+        iter::zip(versions, found)
+            .map(|(version, actions)| {
+                let contents = actions.map(commit_contents).transpose();
+                contents.map_err(|error| damaged(&commit_name(*version), &error))
             })
             .collect()
     }
@@ -223,17 +178,11 @@ impl Log {
     }
 
     fn files_in(&self, snapshot: &SnapshotRef) -> KernelResult<Vec<String>> {
-        let scan = snapshot
-            .clone()
-            .scan_builder()
-            .without_row_transforms()
-            .build()?;
         let mut uris = Vec::new();
-        for batch in scan.scan_metadata(&self.engine)? {
-            for file in decode_rows::<FileAction>(batch?.scan_files)? {
-                uris.extend(file.into_uris()?);
-            }
-        }
+        for_each_file(snapshot, &self.engine, None, |file: FileAction| {
+            uris.extend(file.into_uris()?);
+            Ok(())
+        })?;
         Ok(uris)
     }
 
@@ -253,11 +202,7 @@ impl Log {
     }
 
     fn small_files_in(&self, snapshot: &SnapshotRef, bytes: u64) -> KernelResult<Vec<u64>> {
-        let scan = snapshot
-            .clone()
-            .scan_builder()
-            .without_row_transforms()
-            .build()?;
+        let scan = scan_files(snapshot, None)?;
         let mut counts = HashMap::new();
         for batch in scan.scan_metadata(&self.engine)? {
             for file in batch?.visit_scan_files(Vec::new(), Vec::push)? {
@@ -332,19 +277,7 @@ fn transaction_in(column: &StructArray, row: usize) -> Option<Transaction> {
     })
 }
 
-fn decode_lines<T: DeserializeOwned>(lines: &[u8]) -> KernelResult<Vec<T>> {
-    serde_json::Deserializer::from_slice(lines)
-        .into_iter()
-        .collect::<Result<_, _>>()
-        .map_err(KernelError::MalformedJson)
-}
-
-fn decode_rows<T: DeserializeOwned>(rows: FilteredEngineData) -> KernelResult<Vec<T>> {
-    decode_lines(&to_json_bytes(iter::once(Ok(rows)))?)
-}
-
-fn decode_commit(lines: &[u8]) -> KernelResult<CommitContents> {
-    let actions = decode_lines::<Action>(lines)?;
+fn commit_contents(actions: Vec<Action>) -> KernelResult<CommitContents> {
     // The files of a commit that has lost its lines would look as if no version had named them.
     if actions.is_empty() {
         return Err(KernelError::MalformedJson(serde::de::Error::custom(

@@ -9,6 +9,7 @@
 //! valid_to = '9999-12-31'   =>   valid_to = '9999-12-31'::timestamp(6)
 //! ```
 
+mod choices;
 mod expressions;
 mod operands;
 mod operators;
@@ -17,58 +18,24 @@ mod table;
 mod windows;
 mod zones;
 
-use std::collections::BTreeSet;
-
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::planner::{RawBinaryExpr, RawScalarExpr};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, binary_expr};
-use datafusion::optimizer::AnalyzerRule;
-use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
 use self::operands::{Coercion, Scope};
 pub(crate) use self::table::INTEGER_DIGITS;
 use self::table::Place;
 
-/// For how many choices it is tried whether they can give values. Each try analyzes the plan.
-const TRIES_MAX: usize = 64;
-
 /// Rewrites a finished plan. It must come before DataFusion's analyzer.
-///
-/// A choice like `ifnull(n, '0')` gives numbers, unless the query uses its result as a text, as
-/// `like '1%'` and `= 'none'` do.
 pub(crate) fn coerce(plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut pass = Coercion::default();
     let coerced = pass.plan(plan.clone());
     if !pass.has_unquoted {
         return coerced;
     }
-
-    let mut texts: BTreeSet<usize> = (1..=pass.choices).collect();
-    let mut fewest = conflicts(&plan, &texts);
-    if conflicts(&plan, &BTreeSet::new()) <= fewest {
-        return coerced;
-    }
-    for choice in 1..=pass.choices.min(TRIES_MAX) {
-        texts.remove(&choice);
-        let found = conflicts(&plan, &texts);
-        if found > fewest {
-            texts.insert(choice);
-        }
-        fewest = fewest.min(found);
-    }
-    Coercion::with_texts(texts).plan(plan)
-}
-
-/// Counts the texts that must be cast to values if these choices give texts. An invalid plan has
-/// the greatest count.
-fn conflicts(plan: &LogicalPlan, texts: &BTreeSet<usize>) -> usize {
-    let mut pass = Coercion::with_texts(texts.clone());
-    pass.plan(plan.clone())
-        .and_then(|plan| TypeCoercion::new().analyze(plan, &ConfigOptions::new()))
-        .map_or(usize::MAX, |_| pass.conflicts)
+    Coercion::with_texts(choices::giving_texts(&plan, &pass)).plan(plan)
 }
 
 /// Rewrites the operands of an operator while the plan is built, if DataFusion would refuse them.

@@ -76,6 +76,8 @@ pub(super) struct Coercion {
     pub(super) choices: usize,
     /// The numbers of the choices that give texts, from 1.
     texts: BTreeSet<usize>,
+    /// The numbers of the choices whose literal adds places to the values beside it.
+    pub(super) widening: BTreeSet<usize>,
     /// Counts the places where a text must be cast to a value, which can fail.
     pub(super) conflicts: usize,
     /// A choice gives values where DataFusion would give texts.
@@ -183,6 +185,8 @@ impl Coercion {
             // `'0.00'` adds no places to the values beside it.
             if is_exact {
                 literal.cast(other.clone());
+            } else if could_be_text && (other.is_integer() || other.is_decimal()) {
+                self.widening.insert(self.choices);
             }
             self.has_unquoted |= could_be_text;
             self.has_changed = true;

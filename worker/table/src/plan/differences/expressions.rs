@@ -25,7 +25,9 @@ use super::kinds::Difference;
 use super::suspects::Suspects;
 use super::values;
 use crate::functions::whole::WHOLE;
+use crate::plan::rules::mixed_orders::sorts_itself;
 
+pub(super) const WATCH: &str = "watch";
 const DIVIDE: &str = "divide";
 /// The type of a cast to `decimal` that names no places.
 const BARE_DECIMAL: DataType = DataType::Decimal128(38, 10);
@@ -176,7 +178,8 @@ impl Watcher<'_> {
         self.average(func, &params.args);
 
         // Other aggregates share a sort, which is watched itself, and whose keys must stay alike.
-        let needs_no_sort = matches!(func.name(), "first_value" | "last_value");
+        let needs_no_sort =
+            matches!(func.name(), "first_value" | "last_value") || sorts_itself(func);
         if needs_no_sort && !params.distinct && params.filter.is_none() {
             for key in &mut params.order_by {
                 if !key.asc && key.nulls_first {
@@ -243,7 +246,7 @@ struct Watch {
 impl Watch {
     fn call(difference: Difference, operands: Vec<Expr>, result: DataType) -> Expr {
         let watch = Self {
-            name: if operands.len() == 1 { "watch" } else { DIVIDE },
+            name: if operands.len() == 1 { WATCH } else { DIVIDE },
             difference,
             result,
             signature: Signature::any(operands.len(), Volatility::Immutable),

@@ -33,6 +33,7 @@ pub(super) enum Difference {
     JsonOfRow,
     TimeAsText,
     WrittenDuration,
+    NullInJson,
 }
 
 impl Difference {
@@ -110,6 +111,9 @@ impl Difference {
             Self::WrittenDuration => (
                 "a duration is written in seconds, like PT9000S",
                 "for a number, write epoch(b - a) or date_diff('day', a, b)"),
+            Self::NullInJson => (
+                "an infinity or a NaN is written as null in JSON",
+                "to keep it, write x::text, or choose CSV or Parquet"),
         };
         DialectRemark { text: format!("{happened}, unlike in DuckDB; {instead}") }
     }

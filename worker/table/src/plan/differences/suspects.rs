@@ -27,6 +27,8 @@ pub(crate) struct Suspects {
 impl Suspects {
     pub(crate) fn new<'t>(statements: impl Iterator<Item = &'t Statement>) -> Self {
         let mut finder = Finder::default();
+        // Any table may hold an infinity.
+        finder.found.possible.insert(Difference::NullInJson);
         for statement in statements {
             let ControlFlow::Continue(()) = statement.visit(&mut finder);
         }

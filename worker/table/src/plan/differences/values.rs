@@ -109,7 +109,7 @@ pub(super) fn is_met(difference: Difference, values: &ArrayRef) -> Result<bool> 
         AppliedOffset => any_text(values, has_offset)?,
         TimeAsText | ZoneClock => values.logical_null_count() < values.len(),
         IntegerDivision | DecimalDivision | DecimalAverage | Caret | SimilarTo | LikeEscape
-        | IntervalFraction | JsonOfRow | WrittenDuration => false,
+        | IntervalFraction | JsonOfRow | WrittenDuration | NullInJson => false,
     })
 }
 

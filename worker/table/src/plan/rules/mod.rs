@@ -1,6 +1,7 @@
 //! Our rules for DataFusion's analyzer and optimizers.
 
 pub(crate) mod correlated_in;
+pub(crate) mod distinct_keys;
 pub(crate) mod extremes;
 pub(crate) mod grouping_sets;
 pub(crate) mod inherited_order;
@@ -10,12 +11,12 @@ pub(crate) mod joins;
 pub(crate) mod lateral;
 pub(crate) mod logarithms;
 pub(crate) mod lookups;
+pub(crate) mod mixed_orders;
 pub(crate) mod moving_frames;
 pub(crate) mod multisets;
 pub(crate) mod nan;
 pub(crate) mod operands;
 pub(crate) mod result_names;
-pub(crate) mod shares;
 pub(crate) mod sort_columns;
 pub(crate) mod times;
 pub(crate) mod zeros;

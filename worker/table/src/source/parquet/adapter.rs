@@ -26,6 +26,7 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapterFactory};
 
 use super::footer::DISPLAY;
+use crate::plan::differences::with_unwatched_bounds;
 use crate::source::Refusal;
 use crate::types::{conform, contains, counterpart, path_to};
 
@@ -64,7 +65,7 @@ struct Located {
 
 impl PhysicalExprAdapter for Adapter {
     fn rewrite(&self, expr: ExprRef) -> Result<ExprRef> {
-        let rewritten = expr.transform_down(|expr| {
+        let rewritten = with_unwatched_bounds(expr)?.transform_down(|expr| {
             let replacement = match self.locate(&expr)? {
                 Some(located) => Some(self.read(located)?),
                 None => self.test_without_nan(&expr)?,

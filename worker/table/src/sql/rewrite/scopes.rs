@@ -10,10 +10,10 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::Fields;
-use datafusion::common::{DFSchemaRef, DataFusionError, Result, plan_err};
+use datafusion::common::{DFSchemaRef, DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, Cte, Distinct, Expr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem,
-    SetExpr, Statement, TableFactor, TableWithJoins, VisitMut, VisitorMut, With,
+    AccessExpr, Cte, Expr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr,
+    Statement, TableFactor, TableWithJoins, VisitMut, VisitorMut, With,
 };
 
 use super::summarize::{SUMMARIZED, summarize};
@@ -79,7 +79,7 @@ impl VisitorMut for Scopes<'_> {
         self.order_by_all(query);
         let rewritten = self
             .body(&mut query.body, &mut query.order_by)
-            .and_then(|()| self.resolve_sort_keys(query));
+            .map(|()| self.resolve_sort_keys(query));
         query.with = self.common.pop().flatten();
         rewritten.map_or_else(ControlFlow::Break, ControlFlow::Continue)
     }
@@ -163,27 +163,11 @@ impl Scopes<'_> {
         select.having = having;
     }
 
-    fn resolve_sort_keys(&self, query: &mut Query) -> Result<()> {
+    fn resolve_sort_keys(&self, query: &mut Query) {
         if let Some(sorted) = self.with_sort_keys(query) {
             *query.body = SetExpr::Query(Box::new(sorted));
             query.order_by = None;
-            return Ok(());
         }
-
-        let is_distinct = |select: &Select| matches!(select.distinct, Some(Distinct::Distinct));
-        if query.body.as_select().is_some_and(is_distinct) {
-            let mut all_rows = query.clone();
-            if let SetExpr::Select(select) = all_rows.body.as_mut() {
-                select.distinct = None;
-            }
-            if self.with_sort_keys(&all_rows).is_some() {
-                return plan_err!(
-                    "in the `order by` of this `select distinct`, a name means both a column and \
-                     a result: give the result another name with `as`, and sort by results"
-                );
-            }
-        }
-        Ok(())
     }
 
     /// Returns the query with its misread sort keys as items, if it has some and is valid so.

@@ -14,6 +14,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::{build, calls, volatile};
+use crate::sql::SORT_KEY;
 
 /// Returns true if `from` has a column of this name.
 type IsColumn<'c> = &'c dyn Fn(&str) -> bool;
@@ -75,7 +76,7 @@ pub(super) fn select_sort_keys(query: &Query, is_column: IsColumn<'_>) -> Option
     let mut added = Vec::new();
     for key in keys {
         if let Some(meaning) = misread(&key.expr, typed, is_column) {
-            let alias = build::name(format!("vivat:key {}", added.len()));
+            let alias = build::name(format!("{SORT_KEY} {}", added.len()));
             added.push((meaning.clone(), alias.clone()));
             key.expr = Expr::Identifier(alias);
         }
@@ -139,43 +140,26 @@ fn is_cast_of(item: &SelectItem, operand: &Expr) -> bool {
         })
 }
 
-/// Returns the `select` with further items, or `None` if they could change its rows.
+/// Returns the `select` with further items, or `None` if they could change its rows. Under
+/// `distinct`, the rule `LeastSortKeys` keeps them from doing so.
 fn with_items(typed: &Select, added: Vec<(Expr, Ident)>) -> Option<Select> {
-    let mut select = typed.clone();
-    let is_new = |key: &Expr| expressions(typed).all(|item| item != key);
-    let unites_keys = match typed.distinct {
-        // There, DataFusion prefers the column by itself.
-        Some(Distinct::On(_)) => return None,
-        Some(Distinct::Distinct) => added.iter().any(|(key, _)| is_new(key)),
-        Some(Distinct::All) | None => false,
-    };
-    let is_by_all = matches!(typed.group_by, GroupByExpr::All(_));
-    let has_wildcard = expressions(typed).count() < typed.projection.len();
-    if has_wildcard && (unites_keys || is_by_all) || unites_keys && typed.qualify.is_some() {
+    // There, DataFusion prefers the column by itself.
+    if matches!(typed.distinct, Some(Distinct::On(_))) {
         return None;
     }
-
-    let needs_groups = unites_keys
-        && matches!(&typed.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
-    if needs_groups || is_by_all {
+    let mut select = typed.clone();
+    if matches!(typed.group_by, GroupByExpr::All(_)) {
+        let has_wildcard = expressions(typed).count() < typed.projection.len();
+        if has_wildcard {
+            return None;
+        }
         let positions = (1_usize..)
             .zip(expressions(typed))
             .filter(|(_, item)| !build::has_expr(*item, calls::is_aggregate))
             .map(|(position, _)| build::number(position));
         select.group_by = GroupByExpr::Expressions(positions.collect(), Vec::new());
     }
-    for (mut expr, alias) in added {
-        // The rows that `distinct` unites may differ in their keys.
-        if needs_groups {
-            expr = build::call("min", &[expr]);
-        } else if unites_keys {
-            let arguments: Vec<_> = std::iter::once(&expr).chain(expressions(typed)).collect();
-            let items: Vec<_> = (2..=arguments.len())
-                .map(|number| format!("${number}"))
-                .collect();
-            let template = format!("min($1) over (partition by {})", items.join(", "));
-            expr = build::expr(&template, &arguments);
-        }
+    for (expr, alias) in added {
         select
             .projection
             .push(SelectItem::ExprWithAlias { expr, alias });
