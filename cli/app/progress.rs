@@ -206,7 +206,7 @@ impl Progress {
     fn draw_line(&mut self) {
         let Some(change) = &self.latest else { return };
         let job = &change.job;
-        let text = format!("{} {}", tasks(job), job.reason);
+        let text = self.tasks_and_wait(job);
         let due = self
             .last_line
             .is_none_or(|last| last.elapsed() >= LINE_INTERVAL);
@@ -218,12 +218,18 @@ impl Progress {
         self.last_line = Some(Instant::now());
     }
 
-    fn describe(&self, change: &JobChange) -> String {
-        let mut text = tasks(&change.job);
-        let waits = !change.job.reason.is_empty() && !change.job.state.is_final();
+    /// Returns the part of the progress whose change is worth a new line.
+    fn tasks_and_wait(&self, job: &JobView) -> String {
+        let waits = !job.reason.is_empty() && !job.state.is_final();
         if waits && self.began.elapsed() >= WAIT_SHOWN {
-            text.push_str(&format!(", {}", change.job.reason));
+            format!("{}, {}", tasks(job), job.reason)
+        } else {
+            tasks(job)
         }
+    }
+
+    fn describe(&self, change: &JobChange) -> String {
+        let mut text = self.tasks_and_wait(&change.job);
         text.extend(pace(&change.job).map(|pace| format!(", {pace}")));
         text.push_str(&format!(", seat {} leads", change.leader_seat));
         if self.is_watch && matches!(self.form, Form::Lines) {

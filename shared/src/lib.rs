@@ -34,6 +34,7 @@ pub mod query;
 pub mod reading;
 pub mod resources;
 pub mod run_time;
+pub mod secrets;
 pub mod settings;
 pub mod sharing;
 pub mod shown;

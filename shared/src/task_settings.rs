@@ -34,9 +34,11 @@ pub const BY_NAME: &str = "name";
 pub const AMEND: &str = "task.amend";
 /// Masters grant at most this many attempts of the step at once.
 pub const RUNNING_MAX: &str = "task.max-running";
+/// The names of the job's [secrets](crate::secrets), sorted and separated by commas.
+pub const SECRETS: &str = "task.secrets";
 
 /// The names of all these settings.
-pub const NAMES: [&str; 9] = [
+pub const NAMES: [&str; 10] = [
     RESULTS,
     KEEP_GOING,
     REUSE,
@@ -46,6 +48,7 @@ pub const NAMES: [&str; 9] = [
     KNOWN_BY,
     AMEND,
     RUNNING_MAX,
+    SECRETS,
 ];
 
 /// Returns true if a step has a setting.

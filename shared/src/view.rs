@@ -140,11 +140,13 @@ pub enum WaitReason {
     NoResources,
     /// The job has as many attempts as its own limit allows.
     RunningLimit,
+    /// No worker has all of the job's secrets for its owner.
+    NoSecrets,
 }
 
 impl WaitReason {
     /// All reasons.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::NoWorkers,
         Self::NoWorkerSeesPaths,
         Self::AllDraining,
@@ -154,6 +156,7 @@ impl WaitReason {
         Self::OutsideHours,
         Self::NoResources,
         Self::RunningLimit,
+        Self::NoSecrets,
     ];
 
     /// Returns the reason with this word; `None` if only a later release knows it.
@@ -187,6 +190,10 @@ impl WaitReason {
             Self::NoResources => {
                 "start a worker with enough --slots and --resources, or lower --needs"
             }
+            Self::NoSecrets => {
+                "a worker needs NAME.toml in its --secrets folder, with the job's owner among its \
+                 `owners`; `vivat node show WORKER` lists the secrets that you may use"
+            }
             Self::RunningLimit => {
                 "the next task begins when one ends; --max-running sets the limit"
             }
@@ -209,6 +216,7 @@ impl WaitReason {
             Self::OutsideHours => "WAITING_FOR_WORKING_HOURS",
             Self::NoResources => "WAITING_FOR_RESOURCES",
             Self::RunningLimit => "WAITING_FOR_OWN_TASKS",
+            Self::NoSecrets => "WAITING_FOR_SECRETS",
         }
     }
 }

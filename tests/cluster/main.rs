@@ -84,6 +84,8 @@ mod released;
 mod retries;
 mod roles;
 mod secrets;
+mod secrets_commands;
+mod secrets_scheduling;
 mod sharing;
 mod short_jobs;
 mod sizing;

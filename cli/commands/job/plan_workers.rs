@@ -6,6 +6,7 @@ use vivat_shared::ids::{JobId, RoundId, TaskId, TaskKind};
 use vivat_shared::job::{JobSpec, OutputLocation, Visibility};
 use vivat_shared::permission;
 use vivat_shared::resources::Resources;
+use vivat_shared::secrets;
 use vivat_shared::view::WorkerState;
 use vivat_view::worker_names::{self, NamedWorker};
 
@@ -53,6 +54,12 @@ fn refusal(node: &NodeView, spec: &JobSpec, reads_here: bool) -> Option<&'static
     }
     if reads_here && node.host != host::identity() {
         return Some("it does not see the paths of this machine");
+    }
+    if !secrets::names(spec)
+        .iter()
+        .all(|name| node.secrets.usable.contains(name))
+    {
+        return Some("it does not have the job's secrets for you (--secrets)");
     }
     let (labels, job, round) = (&node.worker.labels, JobId(0), 0);
     let refusals = (0..).zip(&spec.steps).map(|(step, _)| {

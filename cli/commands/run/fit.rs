@@ -1,7 +1,7 @@
 //! Fits a drafted job to the cluster that will run it.
 
-use vivat_client::LeaderClient;
 use vivat_client::data::DatasetView;
+use vivat_client::{LeaderClient, NodeView};
 use vivat_master::Level;
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::features::{Features, LACKS_TABLES, needs_tables};
@@ -78,25 +78,58 @@ pub async fn fit_to_cluster(app: &App, draft: &mut Draft) -> Result<(), Failure>
     Ok(())
 }
 
-/// Refuses `--max-running` while an older master may lead, because that would ignore it.
+/// Says that a job will wait, if no worker has all of its secrets for the caller.
+///
+/// # Errors
+///
+/// If there is no leader.
+pub async fn note_missing_secrets(app: &App, names: &[String]) -> Result<(), Failure> {
+    if names.is_empty() || app.cluster.is_none() {
+        return Ok(());
+    }
+    let client = app.client()?;
+    let mut nodes = client.list_workers_briefly().await?;
+    nodes.retain(|node| node.worker.state.is_connected());
+    let has_all = |node: &NodeView| names.iter().all(|name| node.secrets.usable.contains(name));
+    // With older masters the job does not wait: it is refused.
+    if nodes.iter().any(has_all) || client.cluster_status().await?.level < Level::V0_5.0 {
+        return Ok(());
+    }
+
+    let is_nowhere = |name: &&String| !nodes.iter().any(|node| node.secrets.usable.contains(name));
+    let missing = match names.iter().find(is_nowhere) {
+        Some(name) => format!("the secret {name}"),
+        None => format!("all of the secrets {}", names.join(", ")),
+    };
+    app.note(&format!(
+        "no worker has {missing} for you: the job waits for one (`vivat worker --secrets`)"
+    ));
+    Ok(())
+}
+
+/// Refuses `--max-running` and `--secret` while an older master may lead: it would ignore them.
 ///
 /// # Errors
 ///
 /// Also if there is no leader.
-pub async fn check_running_limit(client: &LeaderClient, draft: &Draft) -> Result<(), Failure> {
+pub async fn check_level(client: &LeaderClient, draft: &Draft) -> Result<(), Failure> {
     let has_limit = draft
         .steps
         .iter()
         .any(|step| task_settings::has(step, RUNNING_MAX));
-    if !has_limit {
+    let flag = if has_limit {
+        "--max-running"
+    } else if draft.secrets.names.is_empty() {
         return Ok(());
-    }
+    } else {
+        "--secret"
+    };
 
     // This waits for a leader to open. Before that, a new cluster has not raised its level.
     client.list_workers_briefly().await?;
     if client.cluster_status().await?.level < Level::V0_5.0 {
         let needs = Level::V0_5.needs();
-        let message = format!("--max-running needs vivat {needs} or later on every master");
+        let message = format!("{flag} needs vivat {needs} or later on every master");
         return Err(Failure::usage(message)
             .hint("upgrade them: `vivat cluster status` shows their versions"));
     }

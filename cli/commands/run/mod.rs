@@ -45,6 +45,11 @@ pub type OnEnd<'a> = dyn Fn(&JobView) -> Result<(), Failure> + 'a;
 
 /// Runs the command.
 pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
+    // A sequential job runs in this process, even if a cluster is named.
+    let app = &App {
+        cluster: app.cluster.clone().filter(|_| !args.sequential),
+        ..app.clone()
+    };
     let mut draft = Draft::sized(app, args.what, &args.job, given, &paths::current_dir()?).await?;
     if args.sequential {
         draft.use_text_programs();
@@ -106,6 +111,7 @@ async fn run_watched(
         }
     }
     remarks::note_early(app, &mut draft);
+    fit::note_missing_secrets(app, &draft.secrets.names).await?;
     // From here on this process handles the signals, to clean up what it starts.
     let mut interrupt = Interrupt::new()?;
     if app.cluster.is_some() {

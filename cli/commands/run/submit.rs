@@ -11,7 +11,7 @@ use vivat_view::failure::Failure;
 use vivat_view::quantity::TimeSpan;
 
 use super::fetch::{Fetch, until_fetched};
-use super::fit::{check_running_limit, fit_to_cluster};
+use super::fit::{check_level, fit_to_cluster, note_missing_secrets};
 use super::input_names;
 use super::remarks::note_early;
 use super::upload::{UploadScope, upload};
@@ -42,6 +42,7 @@ pub async fn submit_as(
     waits: bool,
     timeout: Option<TimeSpan>,
 ) -> Result<(), Failure> {
+    note_missing_secrets(app, &draft.secrets.names).await?;
     let client = app.client()?;
     note_early(app, &mut draft);
     let is_file = |path: &&Path| !piped::is_piped(path);
@@ -96,7 +97,7 @@ pub async fn upload_and_submit(
     needs_upload: bool,
     waits: bool,
 ) -> Result<(Submitted, Option<Fetch>), Failure> {
-    check_running_limit(client, draft).await?;
+    check_level(client, draft).await?;
     let in_place = if needs_upload {
         paths_in_place(client, draft).await?
     } else {
@@ -161,7 +162,7 @@ pub async fn submit_draft(
     draft: &Draft,
     spec: &JobSpec,
 ) -> Result<Submitted, Failure> {
-    check_running_limit(client, draft).await?;
+    check_level(client, draft).await?;
     let mut uploads = Uploads::new(draft.key.as_deref());
     let submitted = send(client, &mut uploads, draft, spec).await;
     uploads.release(client, submitted.is_ok()).await;

@@ -88,6 +88,7 @@ mod tests {
             name: String::new(),
             lost_for_ms: None,
             lost_at_ms: None,
+            secrets: std::sync::Arc::default(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use vivat_client::{DrainView, NodeView, json};
+use vivat_client::{DrainView, NodeView, SecretsView, json};
 use vivat_shared::commands::{
     MISSING_SEPARATOR, PROGRAMS_LABEL, PROGRAMS_SEPARATOR, SANDBOX_LABEL, SANDBOX_MISSING_LABEL,
     refuses_commands,
@@ -32,6 +32,7 @@ pub struct Node<'a> {
     held_by: Option<&'static str>,
     settings: Settings<'a>,
     sandbox: Option<Sandbox<'a>>,
+    secrets: &'a SecretsView,
 }
 
 /// The fields of the leader's answer that are printed as they are.
@@ -104,6 +105,7 @@ impl<'a> Node<'a> {
             release: compat::release(&view.worker),
             has_tables: Features::from_labels(&view.worker.labels).has_tables(),
             held_by: view.held_by.map(WorkerLimit::word),
+            secrets: &view.secrets,
             settings: Settings {
                 programs: list(PROGRAMS_LABEL, PROGRAMS_SEPARATOR),
                 files: paths(OPEN_FILES_LABEL),
@@ -154,6 +156,7 @@ impl<'a> Node<'a> {
             lines.push(("sandbox", text));
         }
         lines.extend(self.settings.facts());
+        lines.push(("secrets", secrets(self.secrets)));
         lines.extend(self.held_by.map(|limit| ("held by", limit.to_owned())));
         if node.drain.disk_bytes > 0 {
             let used = ByteSize(node.drain.disk_used_bytes);
@@ -161,6 +164,18 @@ impl<'a> Node<'a> {
             lines.push(("disk", format!("{used} of {all} used by blocks")));
         }
         lines
+    }
+}
+
+/// Lists the secrets that the caller may use, and then those that only an admin sees.
+fn secrets(names: &SecretsView) -> String {
+    let (usable, others) = (names.usable.join(", "), names.others.join(", "));
+    if others.is_empty() {
+        usable
+    } else if usable.is_empty() {
+        format!("only for others: {others}")
+    } else {
+        format!("{usable}; only for others: {others}")
     }
 }
 

@@ -24,6 +24,7 @@ use vivat_shared::ids::{
 use vivat_shared::job::{HostIdentity, JobSpec, SpecError};
 use vivat_shared::joining::{JoinRefusal, TokenId};
 use vivat_shared::run_time::RunReport;
+use vivat_shared::secrets::Announcement;
 use vivat_shared::size_code::SizeCode;
 use vivat_shared::submission::Submission;
 
@@ -286,6 +287,15 @@ pub enum Command {
         to: WorkerEpoch,
         /// The map attempts. Those that `from` no longer holds are ignored.
         maps: Vec<AttemptId>,
+    },
+    /// Replaces the list of a worker's secrets. Since [`Level::V0_5`].
+    AnnounceSecrets {
+        /// The worker; its epoch must be current.
+        worker: WorkerEpoch,
+        /// Orders the announcements of one epoch. An older one is ignored.
+        sequence: u64,
+        /// Their names and owners.
+        secrets: Announcement,
     },
 }
 

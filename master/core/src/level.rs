@@ -41,6 +41,7 @@
 //! | 4 | 0.5.0 | a job keeps why its attempts were killed and its plans discarded |
 //! | 4 | 0.5.0 | a new plan and a retry keep finished stages; a plan may be a survey |
 //! | 4 | 0.5.0 | a job may limit its granted attempts |
+//! | 4 | 0.5.0 | workers announce secrets, and a job goes only to workers that have its secrets |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

@@ -117,7 +117,7 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
 fn slots_for(state: &State, job: &Job) -> u32 {
     let workers = state.workers().filter(|worker| worker.accepts_work());
     workers
-        .filter(|worker| worker.can_read_for(job))
+        .filter(|worker| worker.can_work_for(job))
         .fold(0, |sum, worker| sum.saturating_add(worker.info.slots))
 }
 
@@ -127,12 +127,12 @@ fn may_cut_anywhere(state: &State, job: &Job) -> bool {
     state.level() >= Level::V0_5 && all_have(state, job, Feature::CsvAnywhere)
 }
 
-/// Returns true if no worker that can read a job's input lacks a feature. Lost workers count,
+/// Returns true if no worker that might run a job's tasks lacks a feature. Lost workers count,
 /// because they may come back while the job runs.
 fn all_have(state: &State, job: &Job, feature: Feature) -> bool {
-    state
-        .workers()
-        .all(|worker| worker.has(feature) || !worker.can_read_for(job))
+    state.workers().all(|worker| {
+        worker.has(feature) || !worker.can_read_for(job) || worker.is_too_old_for_secrets(job)
+    })
 }
 
 /// Returns what to report about a job's end.

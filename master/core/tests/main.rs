@@ -9,3 +9,4 @@ mod model;
 mod released;
 mod script;
 mod scripts;
+mod secrets;

@@ -98,7 +98,7 @@ impl ClusterService for Services {
         &self,
         request: Request<v1::ListWorkersRequest>,
     ) -> Result<Response<v1::ListWorkersResponse>, Status> {
-        let v1::ListWorkersRequest { brief } = request.into_inner();
+        let (caller, v1::ListWorkersRequest { brief }) = opened(request)?;
         let leader = self.leader()?;
         let (silences, disks) = (leader.silences(), leader.disks());
         let limits = leader.limits();
@@ -140,7 +140,10 @@ impl ClusterService for Services {
             })
             .await
             .map_err(|error| self.status(error))?;
-        Ok(Response::new(v1::ListWorkersResponse { workers }))
+        let secrets = self
+            .raft
+            .read(|state| super::secrets::visible_to(state, &caller));
+        Ok(Response::new(v1::ListWorkersResponse { workers, secrets }))
     }
 
     async fn get_usage(

@@ -16,6 +16,7 @@ mod key_uses;
 mod outputs;
 mod rate_limiter;
 mod recent;
+mod secrets;
 mod shut_out;
 mod status;
 mod tickets;

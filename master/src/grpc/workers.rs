@@ -12,6 +12,7 @@ use vivat_core::command::{Command, HeldSegments, Reply, WorkerInfo};
 use vivat_core::{JobFiles, ShortJob, SpareSlot};
 use vivat_proto::convert::attempt::{assignments_to_wire, chunk_from_wire};
 use vivat_proto::convert::outcome::{report_from_wire, run_from_wire, sizes_from_wire};
+use vivat_proto::convert::secrets::announcement_from_wire;
 use vivat_proto::error::{WireError, required};
 
 use vivat_proto::v1::{self, worker_service_server::WorkerService};
@@ -84,6 +85,21 @@ impl WorkerService for Services {
             cluster_id: self.cluster.to_string(),
             workers_need_tickets,
         }))
+    }
+
+    async fn announce_secrets(
+        &self,
+        request: Request<v1::AnnounceSecretsRequest>,
+    ) -> Result<Response<v1::AnnounceSecretsResponse>, Status> {
+        let leader = self.leader_for_worker()?;
+        let (caller, request) = opened(request)?;
+        let worker = self.calling_worker(&caller, request.worker)?;
+        let secrets = announcement_from_wire(request.secrets)?;
+        let is_recorded = leader
+            .announce_secrets(worker, request.sequence, secrets)
+            .await
+            .map_err(|error| self.status(error))?;
+        Ok(Response::new(v1::AnnounceSecretsResponse { is_recorded }))
     }
 
     async fn restore_segments(
@@ -224,6 +240,7 @@ impl WorkerService for Services {
             side_datasets,
             retries,
             short_jobs,
+            owners,
         } = delivery;
         let specs = specs.into_iter();
         let waits_ms = leader.waits_ms(&assignments);
@@ -242,6 +259,10 @@ impl WorkerService for Services {
             retries: retries
                 .into_iter()
                 .map(|(job, times)| (job.0, times))
+                .collect(),
+            owners: owners
+                .into_iter()
+                .map(|(job, owner)| (job.0, owner.into()))
                 .collect(),
             short_jobs: short_jobs
                 .into_iter()

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use vivat_core::command::{Command, Grant};
 use vivat_core::{LivenessView, State};
 use vivat_shared::attempt::Outcome;
+use vivat_shared::identity::Name;
 use vivat_shared::ids::{JobId, RoundId, TaskId, TaskKind};
 use vivat_shared::job::JobSpec;
 use vivat_shared::view::WorkerLimit;
@@ -32,7 +33,7 @@ pub(super) struct Ahead<'l> {
 impl<'l> Ahead<'l> {
     /// Grants the plan of the next job, which will have this specification. The grant names the id
     /// that the job gets unless another submission races with it.
-    pub(super) fn of_job(leader: &'l Leader, spec: &JobSpec) -> Self {
+    pub(super) fn of_job(leader: &'l Leader, spec: &JobSpec, owner: Option<&Name>) -> Self {
         let mut ahead = Self::new(leader, Vec::new());
         ahead.grant(|state, waiting| {
             let round = RoundId {
@@ -43,7 +44,9 @@ impl<'l> Ahead<'l> {
             let task = TaskId::control(round, TaskKind::Plan);
             let mut workers = waiting.workers.keys().filter_map(|id| state.worker(*id));
             let worker = workers.find(|worker| {
-                waiting.get(worker).is_some() && vivat_core::permits(worker, spec, task)
+                waiting.get(worker).is_some()
+                    && vivat_core::permits(worker, spec, task)
+                    && worker.secrets().covers(spec, owner)
             })?;
             Some(Grant {
                 task,

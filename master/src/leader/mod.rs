@@ -29,6 +29,7 @@ mod reports;
 mod scheduling;
 mod searches;
 mod seats;
+mod secrets;
 mod segments;
 mod sessions;
 mod stored_jobs;

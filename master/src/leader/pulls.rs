@@ -172,6 +172,9 @@ fn delivery(state: &State, missing: Vec<AttemptId>) -> Delivery {
             delivery
                 .retries
                 .extend((job.retries > 0).then_some((job.id, job.retries)));
+            if let Some(owner) = &job.owner {
+                delivery.owners.insert(job.id, owner.clone());
+            }
             if let Some(short) = vivat_core::short_job(job) {
                 delivery.short_jobs.insert(job.id, short);
             }

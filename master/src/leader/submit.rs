@@ -5,6 +5,7 @@ use vivat_core::command::{Command, Rejection, Reply};
 use vivat_shared::caller::Caller;
 use vivat_shared::details::Details;
 use vivat_shared::job::{JobSpec, SpecError, StepSpec};
+use vivat_shared::secrets;
 use vivat_shared::submission::Submission;
 
 use super::Leader;
@@ -26,10 +27,12 @@ impl Leader {
         typed: Option<Submission>,
         mut details: Details,
     ) -> Result<Reply, LeaderError> {
-        if spec.steps.iter().any(StepSpec::has_stages) && self.raft.level() < Level::V0_3 {
-            let needs = Level::V0_3.needs();
+        if let Some((field, level)) = needed_level(&spec)
+            && self.raft.level() < level
+        {
+            let needs = level.needs();
             let refusal = Rejection::InvalidSpec(SpecError {
-                field: "step".to_owned(),
+                field: field.to_owned(),
                 problem: format!(
                     "this job can run once every master has answered the leader with vivat \
                      {needs} or later: see `vivat cluster status`"
@@ -46,7 +49,7 @@ impl Leader {
             submission: typed.shortened(),
             details,
         });
-        let ahead = Ahead::of_job(self, &spec);
+        let ahead = Ahead::of_job(self, &spec, caller.owner());
         let mut commands = vec![Command::SubmitJob { key, spec }];
         commands.extend(ahead.command());
         commands.extend(describe);
@@ -55,5 +58,16 @@ impl Leader {
         // The commands that come with the job may be refused.
         replies.truncate(1);
         super::only(replies)
+    }
+}
+
+/// Returns the level that a job needs, with the field that asks for it.
+fn needed_level(spec: &JobSpec) -> Option<(&'static str, Level)> {
+    if secrets::are_named(spec) {
+        Some(("secret", Level::V0_5))
+    } else if spec.steps.iter().any(StepSpec::has_stages) {
+        Some(("step", Level::V0_3))
+    } else {
+        None
     }
 }

@@ -16,6 +16,7 @@ mod job_query;
 mod logs;
 mod notify;
 pub mod outcome;
+pub mod secrets;
 mod stage;
 pub mod timeline;
 pub mod view;

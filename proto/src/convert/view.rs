@@ -302,7 +302,10 @@ pub fn shared_from_wire(
     Ok(SharedWith::of(readers, changers))
 }
 
-fn names_from_wire(field: &'static str, names: &[String]) -> Result<BTreeSet<Name>, WireError> {
+pub(super) fn names_from_wire(
+    field: &'static str,
+    names: &[String],
+) -> Result<BTreeSet<Name>, WireError> {
     let name = |text: &String| {
         text.parse::<Name>().map_err(|_| WireError::NotAName {
             field,

@@ -102,6 +102,7 @@ pub const RULES: &[(&str, &[Rule])] = &[
             ("WatchSegments", &[Worker]),
             ("ReportFetchFailure", &[Worker]),
             ("Leave", &[Worker]),
+            ("AnnounceSecrets", &[Worker]),
         ],
     ),
     (

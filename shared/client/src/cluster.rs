@@ -1,6 +1,7 @@
 //! Requests to the leader about the cluster, using domain types.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -144,6 +145,17 @@ pub struct NodeView {
     pub lost_for_ms: Option<u64>,
     /// When it was lost, in milliseconds since 1970, if that is known.
     pub lost_at_ms: Option<u64>,
+    /// Its secrets, as far as the caller may know of them.
+    pub secrets: Arc<SecretsView>,
+}
+
+/// The names of a worker's secrets.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct SecretsView {
+    /// Those that the caller's jobs may use.
+    pub usable: Vec<String>,
+    /// The rest, if the caller is an admin.
+    pub others: Vec<String>,
 }
 
 /// What a worker still has that others may need.
@@ -248,7 +260,22 @@ impl LeaderClient {
 
     async fn workers(&self, message: v1::ListWorkersRequest) -> Result<Vec<NodeView>, ClientError> {
         let answer = self.ask(Cluster::list_workers, message).await?;
-        answer.workers.into_iter().map(node_view).collect()
+        let mut secrets = BTreeMap::new();
+        for group in answer.secrets {
+            let names = Arc::new(SecretsView {
+                usable: group.usable,
+                others: group.others,
+            });
+            secrets.extend(group.workers.into_iter().map(|id| (id, names.clone())));
+        }
+        answer
+            .workers
+            .into_iter()
+            .map(|worker| {
+                let names = secrets.remove(&worker.worker).unwrap_or_default();
+                node_view(worker, names)
+            })
+            .collect()
     }
 
     /// Transfers leadership to the given master, or to the most up-to-date follower. Returns the
@@ -502,7 +529,7 @@ fn master_view(master: v1::Master) -> MasterView {
     }
 }
 
-fn node_view(worker: v1::Worker) -> Result<NodeView, ClientError> {
+fn node_view(worker: v1::Worker, secrets: Arc<SecretsView>) -> Result<NodeView, ClientError> {
     let host = HostIdentity(worker.host.clone());
     let held_by = WorkerLimit::read(&worker.held_by);
     let (name, lost_for_ms) = (worker.name.clone(), worker.lost_for_ms);
@@ -524,5 +551,6 @@ fn node_view(worker: v1::Worker) -> Result<NodeView, ClientError> {
         name,
         lost_for_ms,
         lost_at_ms,
+        secrets,
     })
 }

@@ -29,6 +29,7 @@ mod watch;
 pub use backoff::Backoff;
 pub use cluster::{
     ClusterView, DrainView, MasterView, NodeView, NoopCommit, NotFollowing, SeatChangeView,
+    SecretsView,
 };
 pub use credit::CreditView;
 pub use error::{ClientError, Refusal};

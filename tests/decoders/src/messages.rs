@@ -39,7 +39,7 @@ pub const DETAILS: Target = Target::new("error_details", details, detail_values)
 type Check = fn(&[u8]);
 
 /// First the messages with a domain type, then those that are read field by field.
-const CHECKS: [Check; 155] = [
+const CHECKS: [Check; 159] = [
     |bytes| both::<v1::JobSpec, JobSpec>(bytes),
     |bytes| both::<v1::Job, JobView>(bytes),
     |bytes| both::<v1::JobFailure, JobFailure>(bytes),
@@ -195,6 +195,10 @@ const CHECKS: [Check; 155] = [
     message::<v1::UsageSample>,
     message::<v1::MachineLoad>,
     message::<v1::Durations>,
+    message::<v1::AnnounceSecretsRequest>,
+    message::<v1::AnnounceSecretsResponse>,
+    message::<v1::AnnouncedSecret>,
+    message::<v1::WorkerSecrets>,
 ];
 
 fn conversions(bytes: &[u8]) {

@@ -12,6 +12,7 @@ use vivat_engine::{CancelFlag, Progress};
 use vivat_shared::attempt::Work;
 use vivat_shared::commands::runs_commands;
 use vivat_shared::details::{Detail, Details};
+use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, ClusterId, DatasetId, TaskKind, WorkerEpoch};
 use vivat_shared::job::JobSpec;
 use vivat_shared::limits::STATUS_BYTES_MAX;
@@ -34,6 +35,8 @@ pub(crate) struct Grant {
     /// The job's details, if this is a plan or a commit.
     pub(crate) details: Details,
     pub(crate) spec: Arc<JobSpec>,
+    /// Who submitted the job; `None` in a cluster without certificates.
+    pub(crate) owner: Option<Name>,
     /// The datasets of the job's side files, in order; `None` for a side file that is not a
     /// dataset.
     pub(crate) side_datasets: Arc<[Option<DatasetId>]>,
@@ -43,7 +46,7 @@ pub(crate) struct Grant {
     pub(crate) short: Option<ShortWork>,
     /// It was started in the spare slot.
     pub(crate) began_in_spare: AtomicBool,
-    /// It has stopped itself, to be granted again when its input is back.
+    /// It has stopped itself, to be granted again when its input or its secret is back.
     pub(crate) awaits_input: AtomicBool,
     /// The tickets for the datasets that it reads.
     pub(crate) tickets: Arc<Tickets>,

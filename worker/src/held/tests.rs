@@ -68,6 +68,7 @@ fn grant(text: &str) -> Arc<Grant> {
     };
     Arc::new(Grant {
         retries: 0,
+        owner: None,
         short: None,
         began_in_spare: false.into(),
         awaits_input: false.into(),

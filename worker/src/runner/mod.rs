@@ -14,6 +14,8 @@ mod json_columns;
 mod kept;
 mod log;
 mod map_only;
+mod masks;
+mod missing_secrets;
 mod names;
 mod notify;
 mod opener;
@@ -34,6 +36,7 @@ mod times;
 mod whole;
 mod work;
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -42,9 +45,11 @@ use tokio::runtime::Handle;
 use vivat_client::LeaderClient;
 use vivat_engine::SegmentCompression;
 use vivat_files::remote::Stores;
+use vivat_files::secrets::{JobSecrets, OwnCredentials, Secrets};
 use vivat_shared::attempt::{Outcome, PlanChunk, Work};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind};
+use vivat_shared::notify::Notify;
 use vivat_shared::stage::ReplanReason;
 use vivat_shared::threads::{self, Thread};
 use vivat_shared::timeline::KillReason;
@@ -102,7 +107,12 @@ pub(crate) struct Runner {
     pub(crate) leader: LeaderClient,
     pub(crate) shuffle: Arc<Shuffle>,
     pub(crate) blocks: Blocks,
+    /// The stores of jobs without secrets. Attempts use [`Self::stores`].
     stores: Arc<Stores>,
+    pub(crate) secrets: Secrets,
+    /// The URLs that jobs with secrets write to, for cleaning up. They are not noted on disk,
+    /// because after a restart the worker would go there with its own credentials.
+    secret_outputs: Mutex<HashMap<JobId, (String, Arc<Stores>)>>,
     pub(crate) runtime: Handle,
     slots: u32,
     pub(crate) slot_memory_bytes: usize,
@@ -113,6 +123,8 @@ pub(crate) struct Runner {
     broadcasts: Broadcasts,
     block_lists: Arc<BlockLists>,
     side_files: SideFilesOfJobs,
+    masks: masks::MasksOfJobs,
+    pub(crate) missing_secrets: missing_secrets::MissingSecrets,
     fail_after: Option<u32>,
     pub(crate) load: Load,
     ended: AtomicU32,
@@ -140,6 +152,8 @@ pub(crate) struct RunnerParts {
     pub(crate) programs: Programs,
     /// The networks that URLs of jobs may lead to.
     pub(crate) networks: vivat_shared::networks::Networks,
+    pub(crate) secrets: Secrets,
+    pub(crate) own_credentials: OwnCredentials,
     pub(crate) fail_after: Option<u32>,
     pub(crate) load: Load,
 }
@@ -154,7 +168,13 @@ impl Runner {
             leader: parts.leader,
             shuffle: parts.shuffle,
             blocks: parts.blocks,
-            stores: Arc::new(Stores::new(parts.networks)),
+            stores: Arc::new(Stores::new(
+                parts.networks,
+                parts.own_credentials,
+                &parts.secrets,
+            )),
+            secrets: parts.secrets,
+            secret_outputs: Mutex::default(),
             runtime: parts.runtime,
             slots: parts.slots,
             slot_memory_bytes: parts.slot_memory_bytes,
@@ -164,6 +184,8 @@ impl Runner {
             programs: parts.programs,
             broadcasts: Broadcasts::default(),
             side_files: SideFilesOfJobs::default(),
+            masks: masks::MasksOfJobs::default(),
+            missing_secrets: missing_secrets::MissingSecrets::default(),
             fail_after: parts.fail_after,
             load: parts.load,
             ended: AtomicU32::new(0),
@@ -171,6 +193,23 @@ impl Runner {
             free_cells: Mutex::default(),
             async_slots: OnceLock::new(),
         }
+    }
+
+    /// Returns the secrets that an attempt's job names.
+    pub(crate) fn secrets(&self, grant: &Grant) -> JobSecrets {
+        // A webhook uses no secret, so a worker without them may send it.
+        if let Work::Notify { notify, .. } = &grant.work
+            && matches!(notify, Notify::Webhook { .. })
+        {
+            return JobSecrets::default();
+        }
+        let names = vivat_shared::secrets::names(&grant.spec);
+        self.secrets.for_job(names, grant.owner.clone())
+    }
+
+    /// Returns the stores as an attempt's job may reach them.
+    fn stores(&self, grant: &Grant) -> Arc<Stores> {
+        Arc::new(self.stores.for_job(self.secrets(grant)))
     }
 
     /// Starts the threads. They end when the worker ends.
@@ -258,6 +297,7 @@ impl Runner {
         self.broadcasts.forget(jobs);
         self.block_lists.forget_ended(jobs);
         self.side_files.forget(jobs);
+        self.masks.forget(jobs);
     }
 
     /// Deletes the output of an attempt that is not needed.
@@ -343,6 +383,7 @@ impl Runner {
         let (status, end) = (grant.status.clone(), grant.log_end.clone());
         let mut log = KeptLog::new(grant.attempt, directory, status, end, self.rules.clone());
         log.allocation = taken.allocation.clone();
+        log.secrets = self.masks.attach(grant.attempt.job(), self.secrets(grant));
         SlotContext { cell, kept, log }
     }
 
@@ -350,6 +391,9 @@ impl Runner {
     fn end(&self, taken: StartedAttempt, slot: &SlotContext, ended: Ended) {
         let grant = taken.grant.clone();
         self.die_if_asked(slot.cell);
+        if matches!(ended, Ok(Err(Fault::Cause(_)) | Ok(Outcome::Failed(_)))) {
+            self.give_way_if_secret_is_gone(&grant);
+        }
         let mut outcome = match ended {
             Ok(_) if grant.awaits_input.load(Ordering::SeqCst) => Outcome::HandedBack,
             Ok(Ok(outcome)) => outcome,
@@ -359,9 +403,11 @@ impl Runner {
                 Outcome::Killed
             }
             Ok(Err(Fault::Outdated(reason))) => outdated(&grant, &reason),
-            Ok(Err(Fault::Cause(cause))) => failed(&grant, cause, String::new()),
+            Ok(Err(Fault::Cause(cause))) => {
+                failed(&grant, slot.log.secrets.mask_cause(cause), String::new())
+            }
             Ok(Err(Fault::BadSegment { map })) => return self.fetch_again(taken, map),
-            Err(panic) => self.panicked(&grant, panic, slot.cell),
+            Err(panic) => self.panicked(&grant, slot.log.secrets.mask(&panic), slot.cell),
         };
         self.keep_log(&grant, &slot.log, &mut outcome);
         match &outcome {
@@ -412,7 +458,7 @@ impl Runner {
         send: &mut SendChunk<'_>,
     ) -> Result<Outcome, Fault> {
         let grant = &taken.grant;
-        self.admit(taken)?;
+        self.admit(taken, slot)?;
         match &grant.work {
             Work::Plan {
                 datasets,
@@ -481,11 +527,15 @@ impl Runner {
     }
 
     /// Returns an error if the attempt must not begin.
-    fn admit(&self, taken: &StartedAttempt) -> Result<(), Fault> {
+    fn admit(&self, taken: &StartedAttempt, slot: &SlotContext) -> Result<(), Fault> {
         let (grant, needs) = (&taken.grant, taken.grant.needs());
         self.delay_if_asked(grant);
+        self.give_way_if_secret_is_gone(grant);
         if grant.cancel.is_cancelled() {
             return Err(Fault::Stopped);
+        }
+        if grant.attempt.task.kind == TaskKind::Plan {
+            slot.log.secrets.check_variables(&grant.spec)?;
         }
         if needs != taken.allocation.needs {
             let detail = format!("it does not have {needs}");

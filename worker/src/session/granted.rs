@@ -15,6 +15,7 @@ use vivat_proto::error::{WireError, required};
 use vivat_proto::v1;
 use vivat_shared::attempt::{AttemptFailure, Broadcast, Outcome};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, DatasetId, RoundId};
 use vivat_shared::job::JobSpec;
 
@@ -45,6 +46,7 @@ pub(super) struct PullContext {
 #[derive(Debug)]
 struct JobContext {
     spec: Arc<JobSpec>,
+    owner: Option<Name>,
     side_datasets: Arc<[Option<DatasetId>]>,
     retries: u32,
     short: Option<ShortWork>,
@@ -57,6 +59,7 @@ impl PullContext {
         mut side_datasets: HashMap<u64, v1::SideDatasets>,
         retries: &HashMap<u64, u32>,
         short_jobs: &HashMap<u64, v1::ShortJob>,
+        owners: &HashMap<u64, String>,
         tickets: Vec<v1::DatasetTicket>,
     ) -> Self {
         let tickets = tickets.into_iter();
@@ -79,6 +82,7 @@ impl PullContext {
             let datasets = side_datasets.remove(&job).unwrap_or_default().datasets;
             let read = JobSpec::try_from(spec).map(|spec| JobContext {
                 spec: Arc::new(spec),
+                owner: owners.get(&job).and_then(|owner| owner.parse().ok()),
                 side_datasets: datasets.into_iter().map(dataset).collect(),
                 retries: retries.get(&job).copied().unwrap_or(0),
                 short: short_jobs.get(&job).map(|short| {
@@ -140,6 +144,7 @@ impl PullContext {
             details: assignment.details,
             report: Default::default(),
             spec: job.spec.clone(),
+            owner: job.owner.clone(),
             side_datasets: job.side_datasets.clone(),
             retries: job.retries,
             short: job.short,
@@ -228,6 +233,7 @@ mod tests {
             HashMap::new(),
             &HashMap::new(),
             &HashMap::new(),
+            &HashMap::new(),
             Vec::new(),
         );
         let later_work = v1::Assignment {
@@ -276,6 +282,7 @@ mod tests {
             Vec::new(),
             specs,
             HashMap::new(),
+            &HashMap::new(),
             &HashMap::new(),
             &HashMap::new(),
             Vec::new(),

@@ -14,6 +14,7 @@ mod leave;
 mod pull;
 mod report;
 mod restore;
+mod secrets;
 mod shut_out;
 
 use std::collections::BTreeMap;
@@ -132,6 +133,7 @@ impl Session {
             Err(end) = pull => end,
             Err(end) = self.report(registration) => end,
             Err(end) = self.beat(registration) => end,
+            Err(end) = self.announce_secrets(registration) => end,
             Err(end) = self.report_blocks(registration) => end,
             Err(end) = self.report_lost_blocks(registration) => end,
             never = self.watch_leader() => match never {},

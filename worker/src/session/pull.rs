@@ -73,6 +73,7 @@ impl Session {
             answer.side_datasets,
             &answer.retries,
             &answer.short_jobs,
+            &answer.owners,
             answer.tickets,
         );
         let Granted {

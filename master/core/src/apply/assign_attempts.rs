@@ -83,6 +83,7 @@ fn assign_notice(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, R
     let takes = holder.held() < holder.held_max(state.level())
         && is_control_free(state, task, holder)
         && holder.may_tell_of(job)
+        && (state.level() < Level::V0_5 || holder.has_secrets_to_notify(job))
         && holder.accepts_work();
     if grant.backup || !due || !takes {
         return Err(Rejection::NotGrantable(task));
@@ -151,9 +152,9 @@ fn may_have_backup(state: &State, job: &Job, table: &TaskTable, grant: Grant) ->
             .is_some_and(|first| may_share || first != worker.worker)
 }
 
-/// Returns true if the worker takes new work and sees the job's paths.
+/// Returns true if the worker takes new work, sees the job's paths and has its secrets.
 fn may_hold(state: &State, job: &Job, task: TaskId, worker: &Worker) -> bool {
-    is_control_free(state, task, worker) && worker.can_read_for(job) && worker.accepts_work()
+    is_control_free(state, task, worker) && state.may_grant_to(worker, job)
 }
 
 /// Returns true if this is not a control task or the worker has no other control task. Since

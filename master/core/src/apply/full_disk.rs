@@ -36,7 +36,7 @@ pub(super) fn fills_disk_alone(
     let is_tried_everywhere = tried.contains(&worker)
         && state
             .workers()
-            .filter(|other| other.accepts_work() && other.can_read_for(job))
+            .filter(|other| state.may_grant_to(other, job))
             .all(|other| tried.contains(&other.id));
     is_query && is_alone && is_tried_everywhere
 }

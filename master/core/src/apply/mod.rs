@@ -9,6 +9,7 @@
 
 mod abandon_dataset;
 mod admission;
+mod announce_secrets;
 mod append_blocks;
 mod append_plan;
 mod assign_attempts;
@@ -263,6 +264,11 @@ fn dispatch(context: &mut Context<'_>, command: &Command) -> Result<Reply, Rejec
             Ok(Reply::Done)
         }
         Command::MoveSegments { from, to, maps } => move_segments::apply(context, *from, *to, maps),
+        Command::AnnounceSecrets {
+            worker,
+            sequence,
+            secrets,
+        } => announce_secrets::apply(context, *worker, *sequence, secrets),
     }
 }
 

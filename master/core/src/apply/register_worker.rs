@@ -14,6 +14,7 @@ use super::{Context, not_yours};
 use crate::command::{Event, Rejection, Reply, WorkerInfo};
 use crate::limits::{WORKER_INFO_BYTES_MAX, WORKERS_LIVE_MAX};
 use crate::state::credit::SlotEnds;
+use crate::state::secrets::AnnouncedSecrets;
 use crate::state::{JobEnd, Presence, Worker};
 
 pub(super) fn apply(
@@ -54,6 +55,7 @@ pub(super) fn apply(
         drained_by_age_ms: None,
         running: BTreeSet::new(),
         slot_ends: SlotEnds::default(),
+        secrets: AnnouncedSecrets::default(),
         throughput: state
             .worker(id)
             .map(|old| old.throughput)

@@ -193,6 +193,9 @@ fn check(key: &str, spec: &JobSpec, level: Level) -> Result<u32, SpecError> {
         return fail("key", format!("1 to {JOB_KEY_BYTES_MAX} bytes"));
     }
     spec.validate()?;
+    if level >= Level::V0_5 {
+        vivat_shared::secrets::check(spec)?;
+    }
     if level < Level::V0_3 && has_stages(spec) {
         // Masters of older releases refuse it with these words, and all must answer alike.
         return fail("reducers", format!("1 to {REDUCERS_MAX}"));

@@ -103,14 +103,14 @@ impl Candidates {
 }
 
 /// Returns the workers that may run a task. If no worker permits the task, returns all workers that
-/// can read the job's input. One of them then gets the task and refuses it, so the job shows the
-/// reason.
+/// can read the job's input and have its secrets. One of them then gets the task and refuses it, so
+/// the job shows the reason.
 fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     let needs = Resources::for_task(&want.job.spec, want.task);
     let sees = |worker: &Worker| match want.task.kind {
-        TaskKind::Notify => worker.may_tell_of(want.job),
+        TaskKind::Notify => worker.may_tell_of(want.job) && worker.has_secrets_to_notify(want.job),
         TaskKind::Plan | TaskKind::Map | TaskKind::Reduce | TaskKind::Close | TaskKind::Commit => {
-            worker.can_read_for(want.job) && has_resources(worker, &needs)
+            worker.can_work_for(want.job) && has_resources(worker, &needs)
         }
     };
     let mut permits = capacities.permits(want.job, want.task);

@@ -352,7 +352,7 @@ impl<'a> GrantRun<'a> {
         let enough = idle(&active.round().maps).max(idle(&active.round().reduces));
         let mut permits = self.capacities.permits(job, map);
         let workers = (0..self.capacities.len())
-            .filter(|&at| self.capacities.worker(at).can_read_for(job) && permits(at))
+            .filter(|&at| self.capacities.worker(at).can_work_for(job) && permits(at))
             .take(enough.div_ceil(2) as usize)
             .count();
         let pulls = u32::try_from(workers).unwrap_or(u32::MAX).max(1) * 2;

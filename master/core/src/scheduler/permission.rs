@@ -42,10 +42,10 @@ pub(super) fn settings(worker: &Worker) -> Settings<'_> {
     SETTINGS.map(|label| worker.info.labels.get(label).map(String::as_str))
 }
 
-/// Returns true if the worker can read for the job, and its own settings permit the task.
+/// Returns true if the worker can work for the job, and its own settings permit the task.
 #[must_use]
 pub fn suits(worker: &Worker, job: &Job, task: TaskId) -> bool {
-    worker.can_read_for(job)
+    worker.can_work_for(job)
         && permits_for_job(worker, job, task)
         && has_resources(worker, &Resources::for_task(&job.spec, task))
 }

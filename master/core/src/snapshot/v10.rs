@@ -17,6 +17,7 @@ use vivat_shared::ids::{DatasetId, JobId, TaskId, WorkerId};
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::plan::{samples, set_samples};
 use vivat_shared::run_time::RunTime;
+use vivat_shared::secrets::Announcement;
 use vivat_shared::stage::{PlanIdentity, StageOutline};
 use vivat_shared::timeline::KillReason;
 use vivat_shared::view::RoundView;
@@ -25,6 +26,7 @@ use super::v9;
 use crate::state::clock::ClockMarks;
 use crate::state::credit::SlotEnds;
 use crate::state::outages::Outages;
+use crate::state::secrets::AnnouncedSecrets;
 use crate::state::timeline::{Span, SpanEnd};
 use crate::state::times::RunTimes;
 use crate::state::{Job, KeptStages, Lifetime, Repeats, Reported, Reuse, Round, Stages, State};
@@ -68,6 +70,8 @@ enum Added<'s> {
     /// Of the job's stages, which precede it.
     PlanIdentity(JobId, Cow<'s, PlanIdentity>),
     KeptStages(JobId, Cow<'s, KeptStages>),
+    /// With the workers that have announced them, and the sequence number of each.
+    Secrets(Arc<Announcement>, Vec<(WorkerId, u64)>),
 }
 
 /// Appends version and body to `bytes`.
@@ -97,8 +101,36 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
             added.push(Added::Lifetime(dataset.id, dataset.lifetime));
         }
     }
+    added.extend(secrets(state));
     postcard::to_extend(&added, v9::encode_body(state, bytes))
         .expect("the state is integers, strings, sequences of known length and enums")
+}
+
+/// Returns each distinct list of secrets once.
+fn secrets(state: &State) -> impl Iterator<Item = Added<'_>> {
+    state
+        .workers_by_secrets()
+        .into_iter()
+        .map(|(list, workers)| {
+            let sequences = workers
+                .iter()
+                .map(|worker| (worker.id, worker.secrets.sequence));
+            Added::Secrets(list.clone(), sequences.collect())
+        })
+}
+
+fn set_secrets(
+    state: &mut State,
+    list: &Arc<Announcement>,
+    workers: Vec<(WorkerId, u64)>,
+) -> Option<()> {
+    for (id, sequence) in workers {
+        state.worker_mut(id)?.secrets = AnnouncedSecrets {
+            sequence,
+            list: list.clone(),
+        };
+    }
+    Some(())
 }
 
 /// Returns the times of rows, unless none was measured.
@@ -266,6 +298,7 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
             job(state, id)?.active_mut()?.stages.identity = Some(identity.into_owned());
         }
         Added::KeptStages(id, kept) => job(state, id)?.kept_stages = kept.into_owned(),
+        Added::Secrets(list, workers) => set_secrets(state, &list, workers)?,
         Added::ReduceResets(id, resets) => job(state, id)?.reduce_resets = resets,
         Added::Reuse(id, reuse) => job(state, id)?.reuse = reuse.into_owned(),
         Added::RanOn(id, ran_on) => {

@@ -29,6 +29,7 @@ mod resume;
 mod reuse;
 mod round;
 mod running_limit;
+pub(crate) mod secrets;
 mod shares;
 mod stages;
 mod tasks;
@@ -322,7 +323,7 @@ impl State {
     #[must_use]
     pub fn is_past_recall(&self, job: &Job) -> bool {
         job.active().is_some_and(|active| {
-            let next = |worker: &Worker| worker.accepts_work() && worker.can_read_for(job);
+            let next = |worker: &Worker| self.may_grant_to(worker, job);
             active.is_committing()
                 && (!active.commit.live(0).is_empty() || self.workers().any(next))
         })

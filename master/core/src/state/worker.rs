@@ -11,6 +11,7 @@ use vivat_shared::notify::Notify;
 
 use super::credit::SlotEnds;
 use super::job::Job;
+use super::secrets::AnnouncedSecrets;
 use super::throughput::Throughput;
 use crate::command::WorkerInfo;
 use crate::level::Level;
@@ -59,6 +60,9 @@ pub struct Worker {
     /// Until when its slots have got credit. Snapshots have it in their list of added fields.
     #[serde(skip)]
     pub(crate) slot_ends: SlotEnds,
+    /// Snapshots have these in their list of added fields, too.
+    #[serde(skip)]
+    pub(crate) secrets: AnnouncedSecrets,
 }
 
 impl Worker {

@@ -4,6 +4,7 @@
 use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerId};
 use vivat_shared::permission::RULES;
 use vivat_shared::resources::Resources;
+use vivat_shared::secrets;
 use vivat_shared::settings::HOURS_LABEL;
 use vivat_shared::shown::shown;
 use vivat_shared::view::WaitReason;
@@ -78,6 +79,7 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
         ));
     }
     lines.push(format!("of those not draining: {}", funnel.not_draining));
+    lines.extend(funnel.secrets.clone());
     let needs = Resources::for_task(&job.spec, next);
     if !needs.is_empty() {
         let count = funnel.accepting.len();
@@ -232,7 +234,8 @@ fn unmet(
     let sees = |worker: &&Worker| is_live(worker) && worker.can_read_for(job);
     let works = |worker: &&Worker| sees(worker) && worker.accepts_work();
     let needs = Resources::for_task(&job.spec, next);
-    let accepts = |worker: &&Worker| works(worker) && has_resources(worker, &needs);
+    let has_secrets = |worker: &&Worker| works(worker) && worker.has_secrets_for(job);
+    let accepts = |worker: &&Worker| has_secrets(worker) && has_resources(worker, &needs);
     let accepting = || state.workers().filter(accepts);
     if !state.workers().any(|worker| is_live(&worker)) {
         return Some(WaitReason::NoWorkers);
@@ -242,6 +245,9 @@ fn unmet(
     }
     if !state.workers().any(|worker| works(&worker)) {
         return Some(WaitReason::AllDraining);
+    }
+    if !state.workers().any(|worker| has_secrets(&worker)) {
+        return Some(WaitReason::NoSecrets);
     }
     if accepting().next().is_none() {
         return Some(WaitReason::NoResources);
@@ -281,12 +287,30 @@ fn unmet(
     }
 }
 
+/// Keeps the workers that have a job's secrets, and says how many are left after each. A secret of
+/// other owners counts as missing, so that nobody can probe for names.
+fn retain_with_secrets(workers: &mut Vec<(&Worker, WorkerLiveness)>, job: &Job) -> Vec<String> {
+    let owner = job.owner.as_ref();
+    let whom = owner.map_or("all owners", |owner| owner.as_str());
+    let mut lines = Vec::new();
+    for name in secrets::names(&job.spec) {
+        workers.retain(|(worker, _)| worker.secrets().offers(&name, owner));
+        let left = workers.len();
+        lines.push(format!(
+            "of those that have the secret {name} for {whom} (--secrets): {left}"
+        ));
+    }
+    lines
+}
+
 /// The workers that are left after each constraint.
 struct Funnel<'a> {
     live: Vec<(&'a Worker, WorkerLiveness)>,
     seeing: Vec<(&'a Worker, WorkerLiveness)>,
     not_draining: usize,
-    /// Those of them that have what the task needs.
+    /// A line for each secret of the job.
+    secrets: Vec<String>,
+    /// The workers that are not draining, and have the secrets and what the task needs.
     accepting: Vec<(&'a Worker, WorkerLiveness)>,
     /// A line for each rule that leaves out some of the accepting workers.
     settings: Vec<String>,
@@ -318,7 +342,9 @@ impl<'a> Funnel<'a> {
         let seeing = pass(&live, &|worker| worker.can_read_for(job));
         let not_draining = pass(&seeing, &Worker::accepts_work);
         let needs = Resources::for_task(&job.spec, next);
-        let accepting = pass(&not_draining, &|worker| has_resources(worker, &needs));
+        let mut with_secrets = not_draining.clone();
+        let secrets = retain_with_secrets(&mut with_secrets, job);
+        let accepting = pass(&with_secrets, &|worker| has_resources(worker, &needs));
         let avoided: Vec<WorkerId> = active
             .table(next)
             .map_or_else(Vec::new, |table| table.avoided(next.index).collect());
@@ -355,6 +381,7 @@ impl<'a> Funnel<'a> {
             live,
             seeing,
             not_draining: not_draining.len(),
+            secrets,
             settings,
             accepting,
             open,

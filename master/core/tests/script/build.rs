@@ -25,7 +25,7 @@ use vivat_shared::stage::{
     self, Merging, PlanBasis, PlanIdentity, StageInput, StageSpec, StagedPlan,
 };
 use vivat_shared::submission::{Submission, SubmittedStep};
-use vivat_shared::task_settings::RUNNING_MAX;
+use vivat_shared::task_settings::{RUNNING_MAX, SECRETS};
 use vivat_shared::view::RELEASE_LABEL;
 
 type Options<'a> = BTreeMap<&'a str, &'a str>;
@@ -85,8 +85,13 @@ pub fn spec(options: &Options<'_>) -> JobSpec {
         timeout_ms: options.get("timeout").map(|text| text.parse().unwrap()),
         speculation: options.get("speculation") != Some(&"off"),
         skipped_max: number(options, "skip", 0),
-        notify: options.get("notify").map(|url| Notify::Webhook {
-            url: (*url).to_owned(),
+        notify: options.get("notify").map(|url| match *url {
+            "command" => Notify::Command {
+                argv: vec!["true".to_owned()],
+            },
+            _ => Notify::Webhook {
+                url: (*url).to_owned(),
+            },
         }),
         ..JobSpec::new(inputs, steps, output(options))
     }
@@ -118,11 +123,19 @@ fn step(options: &Options<'_>, at: usize) -> StepSpec {
     let limit = options
         .get("running")
         .map(|limit| (RUNNING_MAX.to_owned(), (*limit).to_owned()));
+    let secrets = options
+        .get("secrets")
+        .map(|names| (SECRETS.to_owned(), (*names).to_owned()));
     StepSpec {
         input,
         rounds_max: rounds.map_or(1, |rounds| rounds.parse().ok().unwrap()),
         closes: rounds.is_some(),
-        parameters: network.into_iter().chain(setting).chain(limit).collect(),
+        parameters: network
+            .into_iter()
+            .chain(setting)
+            .chain(limit)
+            .chain(secrets)
+            .collect(),
         ..StepSpec::once(program, reducers)
     }
 }

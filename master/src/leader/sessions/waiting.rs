@@ -6,6 +6,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use vivat_core::ShortJob;
 use vivat_shared::attempt::Assignment;
+use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, WorkerEpoch};
 use vivat_shared::job::JobSpec;
 
@@ -26,6 +27,8 @@ pub struct Delivery {
     pub side_datasets: BTreeMap<JobId, Vec<Option<DatasetId>>>,
     /// How often each of these jobs was retried, if it was.
     pub retries: BTreeMap<JobId, u32>,
+    /// The owner of each of these jobs that has one.
+    pub owners: BTreeMap<JobId, Name>,
     /// Those of these jobs that may use the spare slot.
     pub short_jobs: BTreeMap<JobId, ShortJob>,
     /// Attempts that the worker holds and that are not granted to it.

@@ -297,6 +297,7 @@ fn outcome_of(command: &Command, of: AttemptId, by: WorkerEpoch) -> Option<&Outc
         | Command::GiveUpNotice { .. }
         | Command::DropKeptTasks { .. }
         | Command::MoveSegments { .. }
+        | Command::AnnounceSecrets { .. }
         | Command::ForgetJob { .. } => None,
     }
 }

@@ -258,6 +258,7 @@ impl Oracle {
                 | Command::GiveUpNotice { .. }
                 | Command::DropKeptTasks { .. }
                 | Command::MoveSegments { .. }
+                | Command::AnnounceSecrets { .. }
                 | Command::ForgetJob { .. } => None,
             };
             let taken = !matches!(reply, Reply::Rejected(_));

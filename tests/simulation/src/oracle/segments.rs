@@ -74,6 +74,7 @@ impl Oracle {
             | Command::GiveUpNotice { .. }
             | Command::DropKeptTasks { .. }
             | Command::MoveSegments { .. }
+            | Command::AnnounceSecrets { .. }
             | Command::ForgetJob { .. } => {}
         }
     }

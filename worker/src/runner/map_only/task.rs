@@ -233,6 +233,7 @@ impl Task<'_> {
                 Ok(observed) => return Ok(Ok(observed)),
                 Err(error) => error,
             };
+            self.runner.give_way_if_secret_is_gone(self.grant);
             let is_judged = self.judges_inputs() && !self.grant.cancel.is_cancelled();
             let logged = usize::try_from(self.log.bytes() - logged).unwrap_or(usize::MAX);
             // With the line end before it, the first line counts as whole.
@@ -240,7 +241,7 @@ impl Task<'_> {
                 .grant
                 .log_end
                 .get(logged.min(OUTPUT_TAIL_BYTES_MAX) + 1);
-            let mut cause = match error.cause() {
+            let mut cause = match self.log.secrets.mask_cause(error.cause()) {
                 FailureCause::Program { .. } if is_judged && tells_of_a_full_disk(&log) => {
                     let place = disk::describe(self.setting.scratch);
                     let what = format!("the files of a command in {place}");

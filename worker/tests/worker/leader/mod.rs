@@ -435,6 +435,13 @@ impl WorkerService for Service {
         Ok(Response::new(v1::ReportFetchFailureResponse {}))
     }
 
+    async fn announce_secrets(
+        &self,
+        _: Request<v1::AnnounceSecretsRequest>,
+    ) -> Result<Response<v1::AnnounceSecretsResponse>, Status> {
+        Err(Status::unimplemented("as a leader of release 0.4.0"))
+    }
+
     async fn leave(
         &self,
         _: Request<v1::LeaveRequest>,
@@ -494,6 +501,7 @@ impl Service {
             tickets: Vec::new(),
             retries: HashMap::new(),
             short_jobs: HashMap::new(),
+            owners: HashMap::new(),
         }))
     }
 }

@@ -1,0 +1,42 @@
+//! Hands back an attempt whose secret was removed after its grant.
+//!
+//! That is not the task's fault, so it uses up no attempt. The task waits for a worker that has
+//! the secret.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::sync::Notify;
+
+use super::Runner;
+use crate::held::Grant;
+
+/// Connects the slots with the loop that announces secrets.
+#[derive(Debug, Default)]
+pub(crate) struct MissingSecrets {
+    noticed: Notify,
+    may_hand_back: AtomicBool,
+}
+
+impl MissingSecrets {
+    /// Waits until an attempt has missed a secret. The leader must hear of that at once, or it
+    /// grants the task here again.
+    pub(crate) async fn noticed(&self) {
+        self.noticed.notified().await;
+    }
+
+    /// Notes that the masters know secrets. Older ones would grant the task here for ever.
+    pub(crate) fn allow_handing_back(&self) {
+        self.may_hand_back.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Runner {
+    /// Stops an attempt and has it handed back, if a secret of its job is gone for its owner.
+    pub(super) fn give_way_if_secret_is_gone(&self, grant: &Grant) {
+        let missing = &self.missing_secrets;
+        if missing.may_hand_back.load(Ordering::Relaxed) && self.secrets(grant).current().is_err() {
+            grant.give_way();
+            missing.noticed.notify_one();
+        }
+    }
+}
