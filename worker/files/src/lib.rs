@@ -11,4 +11,6 @@ pub mod remote;
 pub mod results;
 pub mod reuse;
 pub mod rules;
+pub mod secret_paths;
+pub mod secrets;
 pub mod source;

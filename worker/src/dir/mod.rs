@@ -331,6 +331,11 @@ impl WorkerDir {
         self.lock_jobs().iter().copied().collect()
     }
 
+    /// Lists a job among [`Self::jobs`], so that the leader tells when it has ended.
+    pub(crate) fn remember_job(&self, job: JobId) {
+        self.lock_jobs().insert(job);
+    }
+
     /// Records the staging directory that attempts of a job write to, so that it can be removed if
     /// the job ends without a commit.
     pub(crate) fn remember_staging(&self, job: JobId, staging: &Path) -> io::Result<()> {

@@ -82,6 +82,7 @@ impl Runner {
         if is_log(files) {
             return Ok(());
         }
+        let stores = self.stores(grant);
         let kind_of = |folder: &str| {
             if !is_url(folder) {
                 let folder = Path::new(folder);
@@ -94,7 +95,7 @@ impl Runner {
             if let Some(kind) = seen.kind(folder) {
                 return Ok(kind);
             }
-            match is_remote_table(&self.stores, folder, &self.waiting(grant)) {
+            match is_remote_table(&stores, folder, &self.waiting(grant)) {
                 Ok(true) => Ok(FolderKind::Table),
                 Ok(false) => Ok(FolderKind::Plain),
                 Err(error) => Err(error.of_input(&shown(&input.display))),
@@ -112,9 +113,10 @@ impl Runner {
         let (OutputLocation::Objects { url }, Some(_)) = (&grant.spec.output, table) else {
             return Ok(());
         };
+        let stores = self.stores(grant);
         let mut folder = url.trim_end_matches('/');
         while let Some((above, _)) = folder.rsplit_once('/').filter(|(above, _)| is_url(above)) {
-            let is_table = is_remote_table(&self.stores, above, &self.waiting(grant));
+            let is_table = is_remote_table(&stores, above, &self.waiting(grant));
             if is_table.map_err(|error| error.of_output(&shown(url)))? {
                 let reason = format!("it is inside the Delta table {}", shown(above));
                 return Err(FailureCause::output_conflict(&shown(url), &reason));
@@ -135,7 +137,7 @@ impl Runner {
             return Ok(None);
         }
         let files = if is_url(&input.path) {
-            remote_log(&self.stores, input, &self.waiting(grant))
+            remote_log(&self.stores(grant), input, &self.waiting(grant))
                 .map_err(|cause| output::unless_stopped(grant, cause))?
         } else if is_local_table(Path::new(&input.path)) {
             // Checked before listing, so that a job cannot learn what a closed directory has.

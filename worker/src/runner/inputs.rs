@@ -124,7 +124,7 @@ impl Runner {
                 log
             } else if is_url(&input.path) {
                 let listing = RemoteListing::new(
-                    &self.stores,
+                    &self.stores(grant),
                     input,
                     &own_output,
                     if_none,

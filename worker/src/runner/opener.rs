@@ -210,7 +210,7 @@ impl Runner {
             grant: Arc::clone(grant),
             rules: Arc::clone(&self.rules),
             blocks: self.blocks.clone(),
-            stores: Arc::clone(&self.stores),
+            stores: self.stores(grant),
             waiting: self.waiting(grant),
             ahead: self.read_ahead(grant),
             lists: Arc::clone(&self.block_lists),

@@ -41,8 +41,16 @@ impl Runner {
                 return Ok(None);
             }
             OutputLocation::Objects { url } => {
-                let objects = Objects::new(&self.stores, url, owner, self.waiting(grant))?;
-                (url.into(), Output::from_objects(objects, layout))
+                let stores = self.stores(grant);
+                let objects = Objects::new(&stores, url, owner, self.waiting(grant))?;
+                let output = Output::from_objects(objects, layout);
+                if vivat_shared::secrets::are_named(&grant.spec) {
+                    self.dir.remember_job(owner.job);
+                    let place = (url.clone(), stores);
+                    self.secret_outputs.lock().insert(owner.job, place);
+                    return Ok(Some(output));
+                }
+                (url.into(), output)
             }
             OutputLocation::Directory { path, display, .. } => {
                 let mut directory = Directory::new(path.as_ref(), display, owner)?;
@@ -128,7 +136,7 @@ impl Runner {
             &grant.spec.output,
             owner(grant),
             layout,
-            &self.stores,
+            &self.stores(grant),
             waiting,
         );
         if let Ok(Some(output)) = output {
@@ -139,16 +147,20 @@ impl Runner {
     /// Returns a future that deletes the leftover objects of ended jobs. Errors are only logged.
     pub(crate) fn forget_objects(&self, jobs: &[JobId]) -> impl Future<Output = ()> + use<> {
         let open = |&job: &JobId| {
-            let url = self.dir.staging_of(job).filter(|url| is_url(url))?;
+            let (url, stores) = self.secret_outputs.lock().remove(&job).or_else(|| {
+                let url = self.dir.staging_of(job).filter(|url| is_url(url))?;
+                Some((url, self.stores.clone()))
+            })?;
             let waiting = Waiting {
                 runtime: self.runtime.clone(),
                 stopped: Default::default(),
             };
             let cluster = self.dir.cluster()?;
-            Some((
-                job,
-                Objects::new(&self.stores, &url, Owner { cluster, job }, waiting).ok()?,
-            ))
+            let objects = Objects::new(&stores, &url, Owner { cluster, job }, waiting);
+            if let Err(error) = &objects {
+                tracing::warn!(job_id = %job, error = %error, "cannot delete a job's objects");
+            }
+            Some((job, objects.ok()?))
         };
         let outputs: Vec<_> = jobs.iter().filter_map(open).collect();
         async move {

@@ -78,7 +78,7 @@ impl Runner {
         let display = location.display.as_str();
         if location.dataset().is_none() && !is_url(&location.path) {
             let path = PathBuf::from(&location.path);
-            self.rules.file(&path, display)?;
+            self.rules.side_file(&path, display)?;
             return match fs::metadata(&path).and_then(|_| File::open(&path)) {
                 Ok(_) => Ok(path),
                 Err(error) => Err(of_file(display, error).into()),
@@ -132,7 +132,7 @@ impl Runner {
     }
 
     pub(super) fn describe_url(&self, grant: &Grant, file: &SideFile) -> Result<InputFile, Fault> {
-        let listed = list_remote(&self.stores, &file.location, &self.waiting(grant));
+        let listed = list_remote(&self.stores(grant), &file.location, &self.waiting(grant));
         let listed = listed.map_err(|cause| output::unless_stopped(grant, cause))?;
         Ok(only(listed, &file.location.display)?.file)
     }

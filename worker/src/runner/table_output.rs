@@ -45,7 +45,12 @@ impl Runner {
 
         let place = if is_url(path) {
             let waiting = self.waiting(grant);
-            Place::Objects(Objects::new(&self.stores, path, owner(grant), waiting)?)
+            Place::Objects(Objects::new(
+                &self.stores(grant),
+                path,
+                owner(grant),
+                waiting,
+            )?)
         } else {
             self.rules.output(Path::new(path), display)?;
             let mut directory = Directory::new(Path::new(path), display, owner(grant))?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::aws::AmazonS3;
 use object_store::client::{HttpClient, HttpError, HttpRequest, HttpRequestBody, HttpResponse};
-use object_store::multipart::{MultipartStore, PartId};
+use object_store::multipart::PartId;
 use object_store::path::Path;
 use object_store::signer::{HeaderValue, Method, SignedUrlOptions, Signer};
 use object_store::{MultipartId, ObjectStoreExt};
@@ -16,6 +16,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::StatusCode;
 use tokio::sync::Semaphore;
 
+use super::clients::Store;
 use super::error::{RemoteError, retry_for};
 use super::location::Scheme;
 use super::object::{RemoteObject, complete_upload, soon, within};
@@ -61,9 +62,9 @@ impl RemoteObject {
         if bytes <= PIECE_BYTES_MIN {
             return retry_for(whole).await;
         }
-        let Some(copier) = &self.store.copier else {
+        if self.store.copier(&self.path, to)?.is_none() {
             return retry_for(whole).await.map_err(unsupported);
-        };
+        }
         if bytes <= WHOLE_BYTES_MAX {
             match whole().await {
                 // The store may have a lower limit, or a gateway may end every long request.
@@ -72,7 +73,7 @@ impl RemoteObject {
             }
         }
         let copy = PieceCopy {
-            copier,
+            store: &self.store,
             from: &self.path,
             to,
             bytes,
@@ -119,7 +120,7 @@ pub(super) struct Copier {
 }
 
 struct PieceCopy<'c> {
-    copier: &'c Copier,
+    store: &'c Store,
     from: &'c Path,
     to: &'c Path,
     bytes: u64,
@@ -127,7 +128,7 @@ struct PieceCopy<'c> {
 
 impl PieceCopy<'_> {
     async fn run(&self) -> Result<(), RemoteError> {
-        let store = &self.copier.store;
+        let store = self.store.uploads()?;
         let upload = retry_for(|| soon(store.create_multipart(self.to))).await?;
         let copied = self.fill(&upload).await;
         if copied.is_err() {
@@ -147,7 +148,7 @@ impl PieceCopy<'_> {
             .try_collect()
             .await?;
 
-        let store = &self.copier.store;
+        let store = self.store.uploads()?;
         retry_for(|| {
             complete_upload(
                 self.bytes,
@@ -164,9 +165,13 @@ impl PieceCopy<'_> {
         number: u32,
         range: &Range<u64>,
     ) -> Result<PartId, RemoteError> {
+        let copier = self
+            .store
+            .copier(self.from, self.to)?
+            .ok_or(RemoteError::Unsupported)?;
         let call = async {
-            let request = self.request(upload, number, range).await?;
-            let answer = self.copier.client.execute(request).await.map_err(generic)?;
+            let request = self.request(&copier, upload, number, range).await?;
+            let answer = copier.client.execute(request).await.map_err(generic)?;
             Ok((
                 answer.status(),
                 answer.into_body().bytes().await.map_err(generic)?,
@@ -189,11 +194,12 @@ impl PieceCopy<'_> {
 
     async fn request(
         &self,
+        copier: &Copier,
         upload: &MultipartId,
         number: u32,
         range: &Range<u64>,
     ) -> object_store::Result<HttpRequest> {
-        let Copier { store, bucket, .. } = self.copier;
+        let Copier { store, bucket, .. } = copier;
         let key = utf8_percent_encode(self.from.as_ref(), ESCAPED);
         let query = [
             ("partNumber", number.to_string()),

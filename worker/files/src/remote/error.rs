@@ -10,6 +10,7 @@ use vivat_engine::InputError;
 use vivat_shared::cause::FailureCause;
 
 use super::web::Closed;
+use crate::secrets::SecretError;
 
 /// Number of tries of one call. With the pauses between them they take about four seconds.
 const TRIES_MAX: u32 = 6;
@@ -67,7 +68,7 @@ impl From<object_store::Error> for RemoteError {
                 detail: words("permission denied by the server"),
             },
             Of::Unauthenticated { .. } => Self::Denied {
-                detail: words("the server does not accept the worker's credentials"),
+                detail: words("the server does not accept the credentials"),
             },
             // The library takes every 409 for a name that is taken.
             Of::AlreadyExists { .. } if Answer::from_error(&error).asks_for_retry() => {
@@ -83,11 +84,7 @@ impl From<object_store::Error> for RemoteError {
             Of::UnknownConfigurationKey { .. } => Self::Refused {
                 detail: "the worker's settings for this store cannot be used".to_owned(),
             },
-            _ if let Some(region) = told_by::<super::throttle::WrongRegion>(&error) => {
-                Self::Refused {
-                    detail: region.to_string(),
-                }
-            }
+            _ if let Some(own) = told_by::<Self>(&error) => own.clone(),
             _ => match (told_by::<Closed>(&error), transport(&error)) {
                 (Some(closed), _) => closed.into(),
                 (None, Some(what)) => Self::Temporary {
@@ -95,6 +92,25 @@ impl From<object_store::Error> for RemoteError {
                 },
                 (None, None) => Answer::from_error(&error).error(),
             },
+        }
+    }
+}
+
+/// Lets one of our errors pass through the library's traits. Converting back restores it.
+impl From<RemoteError> for object_store::Error {
+    fn from(error: RemoteError) -> Self {
+        Self::Generic {
+            store: "Vivat",
+            source: Box::new(error),
+        }
+    }
+}
+
+/// A missing secret may be back in a moment, and another worker may still have it.
+impl From<SecretError> for RemoteError {
+    fn from(error: SecretError) -> Self {
+        Self::Temporary {
+            detail: error.to_string(),
         }
     }
 }

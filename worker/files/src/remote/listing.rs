@@ -12,9 +12,9 @@ use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedLis
 use object_store::path::{Error as PathError, Path};
 use object_store::{ObjectMeta, ObjectStore};
 
+use super::clients::Store;
 use super::error::RemoteError;
 use super::object::soon;
-use super::stores::Store;
 
 /// The largest page that stores return.
 const PAGE_KEYS: usize = 1_000;

@@ -18,6 +18,18 @@ pub enum Scheme {
     Web,
 }
 
+impl Scheme {
+    /// Returns what its URLs begin with.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::S3 => "s3",
+            Self::Google => "gs",
+            Self::Azure => "az",
+            Self::Web => "http",
+        }
+    }
+}
+
 /// What a URL names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Location {

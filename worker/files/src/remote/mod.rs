@@ -1,20 +1,26 @@
 //! Reads from and writes to object stores and web servers.
 //!
-//! Credentials come from this process' environment, by the conventions of each store (`AWS_*`,
+//! Credentials come from a job's secrets or from the environment, under their usual names (`AWS_*`,
 //! `GOOGLE_*`, `AZURE_*`), and are never passed on: no message and no log line contains the text of
 //! a library's error, because it may quote a signed request. Every call has a deadline. Temporary
 //! errors are retried a limited number of times. The library's own retries are off, because it logs
 //! what it retries.
 
 mod ahead;
+mod clients;
 mod conditions;
 mod copy;
 mod error;
 mod listing;
 mod location;
 mod object;
+mod profile;
 mod reader;
+mod secret_store;
+mod settings;
 mod stores;
+#[cfg(test)]
+mod tests;
 mod throttle;
 mod waiting;
 mod web;
@@ -27,9 +33,9 @@ pub use location::{Location, Scheme, shown};
 pub(crate) use object::complete_upload;
 pub use object::{ObjectStat, RemoteObject, soon, upload};
 pub use reader::RemoteFile;
-pub use stores::{Stores, has_credentials};
-pub(crate) use waiting::block_off_runtime;
+pub use stores::{ClientAccess, Stores, set_client_access};
 pub use waiting::{Waiting, off_runtime};
+pub(crate) use waiting::{block_off_runtime, block_on_own_runtime};
 pub use web::{check_url, posting_client};
 
 /// Checks a URL that a user typed, and returns it in a form that may be shown and stored.

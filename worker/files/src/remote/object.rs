@@ -9,9 +9,9 @@ use futures_util::stream::BoxStream;
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStoreExt};
 
+use super::clients::Store;
 use super::error::RemoteError;
 use super::location::Scheme;
-use super::stores::Store;
 use super::web::Page;
 
 /// How long a call may wait for its answer. Enough for a store under heavy load.
@@ -77,6 +77,12 @@ impl RemoteObject {
             path: self.path.clone().join(name),
             ..self.clone()
         }
+    }
+
+    /// Returns true if a secret opens the keys below this one, but not this one itself.
+    pub(crate) fn must_be_folder(&self) -> bool {
+        let secret = self.store.secret.as_ref();
+        secret.is_some_and(|secret| secret.opens_only_below(&self.path))
     }
 
     /// Returns the size and version, and whether the server supports range requests.

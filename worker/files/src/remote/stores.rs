@@ -1,305 +1,195 @@
-//! Creates the clients of stores, one for each bucket.
+//! Decides whose credentials open a URL: those of a job's secret, those of the process, or none.
 
-use std::collections::HashMap;
-use std::str::FromStr;
 use std::sync::Arc;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
-use object_store::client::ClientConfigKey;
-use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
-use object_store::http::HttpBuilder;
-use object_store::list::PaginatedListStore;
-use object_store::multipart::MultipartStore;
 use object_store::path::Path;
-use object_store::{ObjectStore, RetryConfig};
 use parking_lot::Mutex;
 use vivat_shared::networks::Networks;
 
-use super::conditions::KnownConditions;
-use super::copy::Copier;
+use super::clients::{Clients, Store};
 use super::error::RemoteError;
 use super::location::{Location, Scheme};
 use super::object::RemoteObject;
-use super::throttle::Throttled;
-use super::web::{Connector, Page, check_url};
+use super::secret_store::SecretStore;
+use super::{profile, settings};
+use crate::secrets::{JobSecrets, OwnCredentials, Secret, Secrets, UrlPrefix};
 
-/// Maximum number of cached clients. Each web URL needs its own; dropped ones are recreated on
-/// demand.
-const CLIENTS_MAX: usize = 64;
-/// Timeout of a whole request. It is long so that slow transfers can finish. The reader detects
-/// stalls separately.
-const REQUEST_TIMEOUT: &str = "1day";
-const CONNECT_TIMEOUT: &str = "5s";
+/// Like the environment, whose credentials it adds to, this belongs to the whole process.
+static CLIENT_ACCESS: Mutex<Option<ClientAccess>> = Mutex::new(None);
 
-/// A client of one bucket.
-#[derive(Clone)]
-pub struct Store {
-    pub objects: Arc<dyn ObjectStore>,
-    /// For uploads of large objects. `None` for the web.
-    pub multipart: Option<Arc<dyn MultipartStore>>,
-    /// For lists that start after a given name. `None` if the store does not support them.
-    pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
-    /// For copies in pieces. Only S3 has them.
-    pub(super) copier: Option<Arc<Copier>>,
-    pub(super) conditions: KnownConditions,
-    /// For the web: reads the page if the server does not send its size.
-    pub(super) page: Option<Page>,
+/// How a command line reaches stores when it looks at a job's files itself.
+#[derive(Debug, Clone)]
+pub enum ClientAccess {
+    /// There is no cluster, and it uses the job's secrets.
+    Caller(Secrets),
+    /// The job names secrets of a cluster. Without keys of its own, the client makes no request.
+    WorkersHaveKeys,
 }
 
-impl std::fmt::Debug for Store {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // The client itself is left out, because it holds credentials.
-        f.debug_struct("Store").finish_non_exhaustive()
-    }
+/// Sets what [`Stores::for_client`] returns from now on.
+pub fn set_client_access(access: ClientAccess) {
+    *CLIENT_ACCESS.lock() = Some(access);
 }
 
-impl Store {
-    fn wrap<S: ObjectStore + MultipartStore>(store: S) -> Self {
-        let store = Arc::new(store);
-        Self {
-            objects: store.clone(),
-            multipart: Some(store),
-            pages: None,
-            copier: None,
-            conditions: KnownConditions::default(),
-            page: None,
-        }
-    }
-
-    fn with_pages<S: ObjectStore + MultipartStore + PaginatedListStore + Clone>(store: S) -> Self {
-        Self {
-            pages: Some(Arc::new(store.clone())),
-            ..Self::wrap(store)
-        }
-    }
+/// Which credentials of the process a job may use, if none of its secrets has `urls`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fallback {
+    KeysOrRole,
+    Keys,
+    Nothing,
 }
 
-/// The clients of a worker.
-#[derive(Debug, Default)]
+/// The stores as one job or one client may reach them. Clones share their connections.
+#[derive(Debug, Clone)]
 pub struct Stores {
-    made: Mutex<HashMap<(Scheme, String), Store>>,
-    /// The networks that URLs may lead to.
-    networks: Networks,
+    clients: Arc<Clients>,
+    secrets: JobSecrets,
+    fallback: Fallback,
 }
 
 impl Stores {
-    /// Creates an empty set of stores, which may reach these networks.
-    pub fn new(networks: Networks) -> Self {
+    /// Returns the stores of a worker, for jobs that name no secret.
+    pub fn new(networks: Networks, own: OwnCredentials, secrets: &Secrets) -> Self {
         Self {
-            made: Mutex::default(),
-            networks,
+            clients: Arc::new(Clients::new(networks, secrets.are_callers())),
+            secrets: JobSecrets::default(),
+            fallback: match own {
+                OwnCredentials::Share => Fallback::KeysOrRole,
+                OwnCredentials::Keep => Fallback::Nothing,
+            },
+        }
+    }
+
+    /// Returns the stores of a command line.
+    pub fn for_client() -> Self {
+        let (secrets, fallback) = match CLIENT_ACCESS.lock().clone() {
+            None => (JobSecrets::default(), Fallback::KeysOrRole),
+            Some(ClientAccess::Caller(secrets)) => (secrets.for_caller(), Fallback::KeysOrRole),
+            Some(ClientAccess::WorkersHaveKeys) => (JobSecrets::default(), Fallback::Keys),
+        };
+        let reads_profiles = secrets.are_callers();
+        Self {
+            clients: Arc::new(Clients::new(Networks::default(), reads_profiles)),
+            secrets,
+            fallback,
+        }
+    }
+
+    /// Returns the stores of a job with these secrets.
+    #[must_use]
+    pub fn for_job(&self, secrets: JobSecrets) -> Self {
+        Self {
+            secrets,
+            ..self.clone()
         }
     }
 
     /// Returns stores in which the bucket of a location has this client.
     #[cfg(test)]
-    pub(crate) fn with_client(location: &Location, objects: Arc<dyn ObjectStore>) -> Self {
-        let store = Store {
-            objects,
-            multipart: None,
-            pages: None,
-            copier: None,
-            conditions: KnownConditions::default(),
-            page: None,
-        };
-        let stores = Self::default();
-        let name = (location.scheme, location.bucket.clone());
-        stores.made.lock().insert(name, store);
+    pub(crate) fn with_client(
+        location: &Location,
+        objects: Arc<dyn object_store::ObjectStore>,
+    ) -> Self {
+        let stores = Self::for_client();
+        stores.clients.insert(location, Store::new(objects));
         stores
     }
 
     /// Returns the networks that the stores may reach.
     pub fn networks(&self) -> &Networks {
-        &self.networks
+        &self.clients.networks
     }
 
-    /// Returns the client of a location's bucket.
-    pub fn store(&self, location: &Location) -> Result<Store, RemoteError> {
-        let name = (location.scheme, location.bucket.clone());
-        // Creating a client reads the environment and certificates, but makes no request.
-        let mut made = self.made.lock();
-        if let Some(store) = made.get(&name) {
-            return Ok(store.clone());
-        }
-        let store = make(location, &self.networks)?;
-        if made.len() >= CLIENTS_MAX {
-            made.clear();
-        }
-        made.insert(name, store.clone());
-        Ok(store)
+    /// Returns true if a client has keys for a kind of store. Without them, a request would ask for
+    /// the machine's role, which takes long to fail on a machine without one.
+    pub(crate) fn has_keys_for(&self, scheme: Scheme) -> bool {
+        let secrets = self.secrets.current().unwrap_or_default();
+        let reads_profile = scheme == Scheme::S3 && self.clients.reads_profiles;
+        secrets.iter().any(|secret| !secret.urls.is_empty())
+            || settings::environment_has_keys(scheme)
+            || reads_profile && matches!(profile::in_use(), Ok(Some(_)))
     }
 
     /// Returns an object at a location.
     pub fn object(&self, location: &Location) -> Result<RemoteObject, RemoteError> {
-        let path = Path::parse(&location.key).map_err(|error| {
-            RemoteError::from(object_store::Error::InvalidPath { source: error })
-        })?;
+        let path = Path::parse(&location.key).map_err(object_store::Error::from)?;
         Ok(RemoteObject {
-            store: self.store(location)?,
+            store: self.store(location, &path)?,
             path,
             scheme: location.scheme,
         })
     }
-}
 
-/// Returns true if the environment names credentials for a kind of store. Without them, a request
-/// would ask for the machine's role, which takes long to fail on a machine without one.
-pub fn has_credentials(scheme: Scheme) -> bool {
-    let names: &[&str] = match scheme {
-        Scheme::S3 => &["AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE"],
-        Scheme::Google => &[
-            "GOOGLE_SERVICE_ACCOUNT",
-            "GOOGLE_SERVICE_ACCOUNT_KEY",
-            "GOOGLE_APPLICATION_CREDENTIALS",
-        ],
-        Scheme::Azure => &[
-            "AZURE_STORAGE_ACCOUNT_KEY",
-            "AZURE_CLIENT_SECRET",
-            "AZURE_FEDERATED_TOKEN_FILE",
-            "AZURE_STORAGE_SAS_TOKEN",
-        ],
-        Scheme::Web => &[],
-    };
-    names.iter().any(|name| std::env::var_os(name).is_some())
-}
+    fn store(&self, location: &Location, path: &Path) -> Result<Store, RemoteError> {
+        if location.scheme != Scheme::Web {
+            let secrets = self.secrets.current()?;
+            if let Some(secret) = choose(&secrets, location, path)? {
+                return SecretStore::open(&self.clients, &self.secrets, secret, location);
+            }
+            self.check_fallback(location.scheme, &secrets)?;
+        }
+        self.clients.get(location, None)
+    }
 
-fn make(location: &Location, open: &Networks) -> Result<Store, RemoteError> {
-    // Endpoints of object stores are not checked: the owner sets them in the worker's environment.
-    check_url(&location.bucket, open).map_err(|closed| RemoteError::from(&closed))?;
-    // An error means that a provider is installed already. It is always the same one.
-    let _taken = rustls::crypto::ring::default_provider().install_default();
-    let bucket = &location.bucket;
-    Ok(match location.scheme {
-        Scheme::S3 => make_s3(bucket)?,
-        Scheme::Google => {
-            let builder = client_settings()
-                .fold(
-                    GoogleCloudStorageBuilder::from_env(),
-                    |builder, (key, value)| {
-                        builder.with_config(GoogleConfigKey::Client(key), value)
-                    },
-                )
-                .with_http_connector(Throttled::default())
-                .with_retry(no_retries());
-            Store::with_pages(builder.with_bucket_name(bucket).build()?)
+    /// Checks that the credentials of the process may open a URL that these secrets do not.
+    fn check_fallback(&self, scheme: Scheme, secrets: &[Arc<Secret>]) -> Result<(), RemoteError> {
+        let scopes: Vec<String> = secrets
+            .iter()
+            .filter(|secret| !secret.urls.is_empty())
+            .map(|secret| secret.scope())
+            .collect();
+        // A mistyped URL must not lead to another account, or to another server.
+        if !scopes.is_empty() {
+            return Err(needs_secret(&scopes.join(", and ")));
         }
-        Scheme::Azure => {
-            let builder = client_settings()
-                .fold(
-                    MicrosoftAzureBuilder::from_env(),
-                    |builder, (key, value)| builder.with_config(AzureConfigKey::Client(key), value),
-                )
-                .with_http_connector(Throttled::default())
-                .with_retry(no_retries());
-            Store::wrap(builder.with_container_name(bucket).build()?)
-        }
-        Scheme::Web => {
-            let builder = HttpBuilder::new()
-                .with_http_connector(Connector {
-                    networks: open.clone(),
+        match self.fallback {
+            Fallback::Nothing => Err(needs_secret(
+                "the worker keeps its own credentials (--own-credentials keep)",
+            )),
+            Fallback::Keys if settings::environment_needs_role(scheme) => {
+                let detail = "only the workers have the job's secrets: to look at it from here, \
+                              put keys into this environment";
+                Err(RemoteError::Denied {
+                    detail: detail.to_owned(),
                 })
-                // A URL with `http://` is used as the user wrote it.
-                .with_config(ClientConfigKey::AllowHttp, "true")
-                .with_retry(no_retries());
-            Store {
-                objects: Arc::new(builder.with_url(bucket).build()?),
-                multipart: None,
-                pages: None,
-                copier: None,
-                conditions: KnownConditions::default(),
-                page: Some(Page::new(bucket, open)),
             }
+            Fallback::Keys | Fallback::KeysOrRole => Ok(()),
         }
-    })
+    }
 }
 
-fn make_s3(bucket: &str) -> Result<Store, RemoteError> {
-    let (builder, connector) = (AmazonS3Builder::from_env(), Throttled::default());
-    check_endpoint(&builder)?;
-    // Without credentials, signing a copy would ask for the machine's role.
-    let is_signed = builder
-        .get_config_value(&AmazonS3ConfigKey::SkipSignature)
-        .is_none_or(|skips| skips == "false");
-    let store = client_settings()
-        .fold(builder, |builder, (key, value)| {
-            builder.with_config(AmazonS3ConfigKey::Client(key), value)
+fn needs_secret(reason: &str) -> RemoteError {
+    let detail = format!("permission denied: {reason}: name a --secret whose `urls` cover it");
+    RemoteError::Denied { detail }
+}
+
+/// Returns the secret with the longest prefix of a path.
+fn choose<'s>(
+    secrets: &'s [Arc<Secret>],
+    location: &Location,
+    path: &Path,
+) -> Result<Option<&'s Arc<Secret>>, RemoteError> {
+    let mut opening: Vec<_> = secrets
+        .iter()
+        .filter_map(|secret| {
+            let depths = secret
+                .prefixes_in(location.scheme.name(), &location.bucket)
+                .filter(|prefix| prefix.opens_folder(path))
+                .map(UrlPrefix::depth);
+            Some((depths.max()?, secret))
         })
-        .with_http_connector(connector.clone())
-        .with_retry(no_retries())
-        .with_bucket_name(bucket)
-        .build()?;
-    let copier = connector
-        .client()
-        .filter(|_| is_signed)
-        .map(|client| Copier {
-            store: store.clone(),
-            client,
-            bucket: bucket.to_owned(),
-        });
-    Ok(Store {
-        copier: copier.map(Arc::new),
-        ..Store::with_pages(store)
-    })
-}
-
-fn client_settings() -> impl Iterator<Item = (ClientConfigKey, &'static str)> {
-    [
-        (ClientConfigKey::Timeout, REQUEST_TIMEOUT),
-        (ClientConfigKey::ConnectTimeout, CONNECT_TIMEOUT),
-    ]
-    .into_iter()
-}
-
-fn no_retries() -> RetryConfig {
-    RetryConfig {
-        max_retries: 0,
-        ..RetryConfig::default()
-    }
-}
-
-/// Returns an error for the most common mistake with a private S3 endpoint.
-fn check_endpoint(builder: &AmazonS3Builder) -> Result<(), RemoteError> {
-    let value = |key: AmazonS3ConfigKey| builder.get_config_value(&key).unwrap_or_default();
-    let allowed = AmazonS3ConfigKey::from_str("aws_allow_http").map(value);
-    let endpoint = value(AmazonS3ConfigKey::Endpoint);
-    if endpoint.starts_with("http://") && allowed.is_ok_and(|allowed| allowed != "true") {
-        return Err(RemoteError::Refused {
-            detail: "the worker's AWS_ENDPOINT is http://, which needs AWS_ALLOW_HTTP=true"
-                .to_owned(),
-        });
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn is_read(variable: &str) -> bool {
-        let key = variable.to_ascii_lowercase();
-        match variable.split_once('_') {
-            Some(("AWS", _)) => AmazonS3ConfigKey::from_str(&key).is_ok(),
-            Some(("AZURE", _)) => AzureConfigKey::from_str(&key).is_ok(),
-            Some(("GOOGLE", _)) => GoogleConfigKey::from_str(&key).is_ok(),
-            _ => panic!("{variable} belongs to no store"),
-        }
-    }
-
-    #[test]
-    fn manual_tells_which_variables_stores_read_and_which_they_do_not() {
-        let manual = include_str!("../../../../docs/object-stores.md");
-        let (read, rest) = manual.split_once("does not read").unwrap();
-        let (not_read, _) = rest.split_once("To use a profile").unwrap();
-        for (text, expected, count) in [(read, true, 18), (not_read, false, 4)] {
-            let words = text.split(|letter: char| !letter.is_ascii_uppercase() && letter != '_');
-            let variables: Vec<&str> = words
-                .filter(|word| word.len() > 1 && word.contains('_'))
-                .collect();
-            assert!(variables.len() >= count, "{variables:?}");
-            for variable in variables {
-                assert_eq!(is_read(variable), expected, "{variable}");
-            }
-        }
+        .collect();
+    opening.sort_by_key(|(depth, _)| *depth);
+    match opening[..] {
+        // They may be for two servers, and a guess could write to the wrong one.
+        [.., (depth, first), (same, second)] if depth == same => Err(RemoteError::Refused {
+            detail: format!(
+                "the secrets `{}` and `{}` both open it: name only one, or give them different \
+                 prefixes in `urls`",
+                first.name, second.name
+            ),
+        }),
+        [.., (_, secret)] => Ok(Some(secret)),
+        [] => Ok(None),
     }
 }

@@ -8,13 +8,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
-    ReqwestConnector,
+    ClientConfigKey, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest,
+    HttpResponse, HttpService, ReqwestConnector,
 };
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::copy::{is_answered_early, with_true_status};
+use super::error::RemoteError;
+use super::settings::is_true;
+use super::web::{CONNECT_TIMEOUT, READ_TIMEOUT};
 
 /// With fewer, requests would wait here until their time is up.
 const REQUESTS_MIN: usize = 4;
@@ -25,16 +28,20 @@ const COUNTED_BYTES_MAX: usize = 1 << 20;
 const COUNTED_COPY_TIME: Duration = Duration::from_secs(1);
 const REGION_BYTES_MAX: usize = 32;
 
-#[derive(Debug, thiserror::Error)]
-#[error("the bucket is in the region {0}: set AWS_REGION={0} for the workers")]
-pub(super) struct WrongRegion(String);
-
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(super) struct Throttled {
     last: Arc<Mutex<Option<HttpClient>>>,
+    has_secret: bool,
 }
 
 impl Throttled {
+    pub(super) fn new(has_secret: bool) -> Self {
+        Self {
+            last: Arc::default(),
+            has_secret,
+        }
+    }
+
     /// Returns the bucket's client. A builder makes it last, after those that fetch credentials.
     pub(super) fn client(&self) -> Option<HttpClient> {
         self.last.lock().clone()
@@ -43,8 +50,14 @@ impl Throttled {
 
 impl HttpConnector for Throttled {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let client = if self.has_secret {
+            without_redirects(options).map_err(|error| RemoteError::of_request(&error))?
+        } else {
+            ReqwestConnector::default().connect(options)?
+        };
         let client = HttpClient::new(Throttle {
-            client: ReqwestConnector::default().connect(options)?,
+            client,
+            has_secret: self.has_secret,
             permits: Semaphore::new(REQUESTS_MAX),
             limit: Mutex::new(Limit {
                 requests: REQUESTS_MAX,
@@ -56,8 +69,28 @@ impl HttpConnector for Throttled {
     }
 }
 
+/// Returns the client of a secret. That of the library would take tokens wherever a redirect leads.
+fn without_redirects(options: &ClientOptions) -> reqwest::Result<HttpClient> {
+    let is_on = |key| options.get_config_value(&key).is_some_and(is_true);
+    let mut builder = reqwest::Client::builder()
+        .user_agent(concat!("vivat/", env!("CARGO_PKG_VERSION")))
+        .redirect(reqwest::redirect::Policy::none())
+        .timeout(READ_TIMEOUT)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .http1_only()
+        .https_only(!is_on(ClientConfigKey::AllowHttp))
+        .danger_accept_invalid_certs(is_on(ClientConfigKey::AllowInvalidCertificates));
+    if let Some(proxy) = options.get_config_value(&ClientConfigKey::ProxyUrl) {
+        builder = builder.proxy(reqwest::Proxy::all(proxy)?);
+    }
+    // A user's own binary may turn these features on, and they would change the sizes of objects.
+    let builder = builder.no_gzip().no_brotli().no_zstd().no_deflate();
+    Ok(HttpClient::new(builder.build()?))
+}
+
 #[derive(Debug)]
 struct Throttle {
+    has_secret: bool,
     client: HttpClient,
     permits: Semaphore,
     limit: Mutex<Limit>,
@@ -110,14 +143,26 @@ impl HttpService for Throttle {
         let signature = signature
             .as_ref()
             .and_then(|signature| signature.to_str().ok());
-        match wrong_region(&answer, signature.unwrap_or_default()) {
-            Some(region) => Err(HttpError::new(HttpErrorKind::Unknown, region)),
-            None => Ok(answer),
-        }
+        let detail = if let Some(region) = wrong_region(&answer, signature.unwrap_or_default()) {
+            let place = if self.has_secret {
+                "below [env]"
+            } else {
+                "for the workers"
+            };
+            format!("the bucket is in the region {region}: set AWS_REGION={region} {place}")
+        } else if self.has_secret && matches!(answer.status().as_u16(), 301..=303 | 307 | 308) {
+            "requests with a secret do not follow redirects: set the final endpoint".to_owned()
+        } else {
+            return Ok(answer);
+        };
+        Err(HttpError::new(
+            HttpErrorKind::Unknown,
+            RemoteError::Refused { detail },
+        ))
     }
 }
 
-fn wrong_region(answer: &HttpResponse, signature: &str) -> Option<WrongRegion> {
+fn wrong_region(answer: &HttpResponse, signature: &str) -> Option<String> {
     let region = answer.headers().get("x-amz-bucket-region")?.to_str().ok()?;
     let is_wrong = matches!(answer.status().as_u16(), 301 | 400)
         && !signature.contains(&format!("/{region}/"));
@@ -125,5 +170,5 @@ fn wrong_region(answer: &HttpResponse, signature: &str) -> Option<WrongRegion> {
         && region
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    (is_wrong && is_name).then(|| WrongRegion(region.to_owned()))
+    (is_wrong && is_name).then(|| region.to_owned())
 }

@@ -1,5 +1,7 @@
 //! Lets a slot's thread wait for async work.
 
+use std::time::Duration;
+
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use vivat_shared::cause::FailureCause;
@@ -59,6 +61,24 @@ pub(crate) fn block_off_runtime<T: Send + 'static>(
         .spawn(work)
         .map_err(|error| no_thread(&error))?;
     thread.join().map_err(|_| panicked())?
+}
+
+/// Blocks until the work is done, or returns `None` after a timeout. The caller may be on the only
+/// thread of its runtime.
+pub(crate) fn block_on_own_runtime<T: Send + 'static>(
+    timeout: Duration,
+    work: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
+    let thread = threads::named("remote").spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .ok()?;
+        let answer = runtime.block_on(async { tokio::time::timeout(timeout, work).await });
+        threads::drop_in_background(runtime);
+        answer.ok()
+    });
+    thread.ok()?.join().ok()?
 }
 
 fn no_thread(error: &std::io::Error) -> FailureCause {

@@ -19,13 +19,14 @@ use reqwest::redirect::{Attempt, Policy};
 use url::{Host, Url};
 use vivat_shared::networks::{Networks, meant};
 
+use super::clients::install_cryptography;
 use super::error::RemoteError;
 use super::object::{ANSWER_TIMEOUT, Pieces, STALL_TIMEOUT};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a whole request. It is long so that slow transfers can finish. The reader detects
 /// stalls separately.
-const READ_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 const REDIRECTIONS_MAX: usize = 10;
 
 /// Cloud credential endpoints that are not link-local: AWS (IPv6), Google (IPv6) and Alibaba.
@@ -121,8 +122,7 @@ fn client_with(
     open: &Networks,
     redirects: Policy,
 ) -> reqwest::Result<reqwest::Client> {
-    // An error means that a provider is installed already. It is always the same one.
-    let _taken = rustls::crypto::ring::default_provider().install_default();
+    install_cryptography();
     let networks = open.clone();
     let client = reqwest::Client::builder()
         .user_agent(concat!("vivat/", env!("CARGO_PKG_VERSION")))

@@ -41,7 +41,7 @@ pub async fn preview_reuse(
         &spec.output,
         Owner::NOBODY,
         Layout::Files,
-        &Stores::default(),
+        &Stores::for_client(),
         waiting(),
     )?;
     let count = move || {

@@ -13,13 +13,14 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::delta::{IMMUTABLE, LOG, log_entry};
 use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::{InputPattern, is_url};
-use vivat_shared::threads;
 
 use super::list::{IfNone, is_absent, unreadable};
 use super::own_output::OwnOutput;
 use super::remote::{RemoteListing, RemoteOpener, list_log};
 use super::walk::{ListError, list_all};
-use crate::remote::{Location, RemoteError, Scheme, Stores, Waiting, has_credentials, retry_for};
+use crate::remote::{
+    Location, RemoteError, Scheme, Stores, Waiting, block_on_own_runtime, retry_for,
+};
 
 /// A URL that ends like this is taken for a file, which saves a request.
 const FILE_SUFFIXES: [&str; 10] = [
@@ -185,33 +186,25 @@ pub fn is_remote_table(stores: &Stores, url: &str, waiting: &Waiting) -> Result<
 /// Returns true if an input is a table in a store, and the client's own credentials show that.
 #[must_use]
 pub fn client_sees_table(pattern: &InputPattern) -> bool {
+    let stores = Stores::for_client();
     let may_ask =
-        |url: &String| Location::parse(url).is_ok_and(|place| has_credentials(place.scheme));
+        |url: &String| Location::parse(url).is_ok_and(|place| stores.has_keys_for(place.scheme));
     let Some(url) = table_url(pattern).filter(may_ask) else {
         return false;
     };
-    // The caller may be on the only thread of its runtime.
-    let asked = threads::named("remote").spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .ok()?;
-        let stores = Stores::default();
-        let answer = runtime
-            .block_on(async { tokio::time::timeout(CLIENT_TIMEOUT, has_log(&stores, &url)).await });
-        threads::drop_in_background(runtime);
-        answer.ok()?.ok()
-    });
-    asked.is_ok_and(|thread| matches!(thread.join(), Ok(Some(true))))
+    let asking = async move { has_log(&stores, &url).await };
+    block_on_own_runtime(CLIENT_TIMEOUT, asking) == Some(Ok(true))
 }
 
 async fn has_log(stores: &Stores, url: &str) -> Result<bool, RemoteError> {
     let Ok(location) = Location::parse(&format!("{url}{}", LOG.trim_end_matches('/'))) else {
         return Ok(false);
     };
-    let log = stores.object(&location)?;
-    // This returns the first page.
-    match log.store.list(&log.path, true, 0).await {
+    let first_page = async {
+        let log = stores.object(&location)?;
+        log.store.list(&log.path, true, 0).await
+    };
+    match first_page.await {
         Ok((objects, _)) => Ok(!objects.is_empty()),
         Err(RemoteError::NotFound | RemoteError::Denied { .. } | RemoteError::Refused { .. }) => {
             Ok(false)
@@ -246,7 +239,7 @@ pub fn client_log(
     waiting: Waiting,
 ) -> Result<Option<Vec<WholeFile>>, FailureCause> {
     let opener = Arc::new(ClientOpener {
-        stores: Arc::default(),
+        stores: Arc::new(Stores::for_client()),
         waiting,
     });
     let files = if is_url(&pattern.path) {

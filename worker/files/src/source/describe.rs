@@ -81,7 +81,7 @@ pub fn describe_url(
     let (pattern, reading) = (pattern.clone(), reading.clone());
     // A thread of the runtime cannot wait for the runtime's tasks.
     crate::remote::block_off_runtime(move || {
-        let stores = Arc::new(Stores::default());
+        let stores = Arc::new(Stores::for_client());
         let mut planned = list_remote(&stores, &pattern, &waiting)?;
         leave_empty_tables(&mut planned);
         let opener = RemoteOpener {

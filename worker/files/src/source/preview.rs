@@ -119,7 +119,14 @@ async fn files_outside_the_cluster(
     }
     let waiting = urls::waiting();
     off_runtime(move || {
-        Ok(RemoteListing::new(&Stores::default(), &pattern, &own, IfNone::Fail, &waiting)?.files)
+        Ok(RemoteListing::new(
+            &Stores::for_client(),
+            &pattern,
+            &own,
+            IfNone::Fail,
+            &waiting,
+        )?
+        .files)
     })
     .await
 }

@@ -221,6 +221,8 @@ impl<'l> Listing<'l> {
                         cause => cause,
                     });
                 }
+                Err(RemoteError::Denied { .. })
+                    if self.folder(key).is_ok_and(|top| top.must_be_folder()) => {}
                 // A glob need not be a valid name.
                 Err(RemoteError::Refused { .. }) if is_glob => {}
                 Err(error) => return Err(error.of_input(&self.display)),

@@ -43,7 +43,7 @@ impl UrlFile {
     ///
     /// Returns the cause with which a job would fail.
     pub fn list(url: &str) -> Result<Vec<Self>, FailureCause> {
-        let stores = Arc::new(Stores::default());
+        let stores = Arc::new(Stores::for_client());
         let pattern = InputPattern {
             path: url.to_owned(),
             display: url.to_owned(),

@@ -82,9 +82,7 @@ impl ObjectPart {
         let (object, bytes) = (&self.object, self.bytes);
         let (id, parts) = (&upload.id, &upload.done);
         let complete = || async {
-            let Some(multipart) = &object.store.multipart else {
-                return Err(RemoteError::Unsupported);
-            };
+            let multipart = object.store.uploads()?;
             let done = multipart.complete_multipart(&object.path, id, parts.clone());
             match remote::complete_upload(bytes, done).await {
                 Ok(put) => Ok(put.e_tag),
@@ -110,9 +108,7 @@ impl ObjectPart {
         let payload = PutPayload::from(piece);
         let stopped = self.waiting.stopped.clone();
         let sending = async move {
-            let Some(multipart) = &object.store.multipart else {
-                return Err(RemoteError::Unsupported);
-            };
+            let multipart = object.store.uploads()?;
             let put = || {
                 remote::upload(
                     payload.content_length(),
@@ -142,9 +138,7 @@ impl ObjectPart {
     fn create(&self) -> Result<Upload, RemoteError> {
         let object = &self.object;
         let create = || async {
-            let Some(multipart) = &object.store.multipart else {
-                return Err(RemoteError::Unsupported);
-            };
+            let multipart = object.store.uploads()?;
             soon(multipart.create_multipart(&object.path)).await
         };
         Ok(Upload {

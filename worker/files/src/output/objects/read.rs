@@ -50,7 +50,7 @@ impl ObjectResult {
             detail: reason.to_owned(),
         })?;
         let failed = |error: RemoteError| error.of_input(&display);
-        let prefix = Stores::default().object(&location).map_err(failed)?;
+        let prefix = Stores::for_client().object(&location).map_err(failed)?;
         let (manifest, success) = (prefix.below(MANIFEST), prefix.below(SUCCESS));
         let read = retry_for(|| manifest.read(MANIFEST_BYTES_MAX)).await;
         let (json, _) = read.map_err(failed)?;

@@ -1,0 +1,384 @@
+//! Creates and caches the clients of stores, one for each bucket and secret.
+
+use std::collections::HashMap;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::client::ClientConfigKey;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::http::HttpBuilder;
+use object_store::list::PaginatedListStore;
+use object_store::multipart::MultipartStore;
+use object_store::path::Path;
+use object_store::{ObjectStore, RetryConfig};
+use parking_lot::Mutex;
+use vivat_shared::networks::Networks;
+
+use super::conditions::KnownConditions;
+use super::copy::Copier;
+use super::error::RemoteError;
+use super::location::{Location, Scheme};
+use super::profile::{self, MachineRole};
+use super::secret_store::SecretStore;
+use super::settings::{self, Variables};
+use super::throttle::Throttled;
+use super::web::{CONNECT_TIMEOUT, Connector, Page, READ_TIMEOUT, check_url};
+use crate::secrets::Secret;
+
+/// Maximum number of cached clients. Each web URL needs its own; dropped ones are recreated on
+/// demand.
+const CLIENTS_MAX: usize = 64;
+
+/// A client of one bucket.
+#[derive(Clone)]
+pub struct Store {
+    pub objects: Arc<dyn ObjectStore>,
+    /// For uploads of large objects. `None` for the web.
+    pub multipart: Option<Arc<dyn MultipartStore>>,
+    /// For lists that start after a given name. `None` if the store does not support them.
+    pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
+    /// For copies in pieces. Only S3 has them.
+    pub(super) copier: Option<Arc<Copier>>,
+    /// Set if all calls pass through a secret. The copier then comes from its current client.
+    pub(super) secret: Option<Arc<SecretStore>>,
+    pub(super) conditions: KnownConditions,
+    /// For the web: reads the page if the server does not send its size.
+    pub(super) page: Option<Page>,
+}
+
+impl std::fmt::Debug for Store {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // The client itself is left out, because it holds credentials.
+        f.debug_struct("Store").finish_non_exhaustive()
+    }
+}
+
+impl Store {
+    pub(super) fn new(objects: Arc<dyn ObjectStore>) -> Self {
+        Self {
+            objects,
+            multipart: None,
+            pages: None,
+            copier: None,
+            secret: None,
+            conditions: KnownConditions::default(),
+            page: None,
+        }
+    }
+
+    /// Returns the client for uploads in pieces.
+    pub(crate) fn uploads(&self) -> Result<&dyn MultipartStore, RemoteError> {
+        self.multipart.as_deref().ok_or(RemoteError::Unsupported)
+    }
+
+    /// Returns what signs the next piece of a copy. Only S3 has that.
+    pub(super) fn copier(
+        &self,
+        from: &Path,
+        to: &Path,
+    ) -> Result<Option<Arc<Copier>>, RemoteError> {
+        Ok(match &self.secret {
+            Some(secret) => secret.for_copy(from, to)?.store.copier,
+            None => self.copier.clone(),
+        })
+    }
+
+    fn wrap<S: ObjectStore + MultipartStore>(store: S) -> Self {
+        let store = Arc::new(store);
+        Self {
+            multipart: Some(store.clone()),
+            ..Self::new(store)
+        }
+    }
+
+    fn with_pages<S: ObjectStore + MultipartStore + PaginatedListStore + Clone>(store: S) -> Self {
+        Self {
+            pages: Some(Arc::new(store.clone())),
+            ..Self::wrap(store)
+        }
+    }
+}
+
+/// The kind of store, the bucket, and the name of the secret.
+type ClientKey = (Scheme, String, Option<String>);
+
+#[derive(Debug)]
+struct Cached {
+    store: Store,
+    /// The version that it was made from.
+    secret: Option<Arc<Secret>>,
+    used: Instant,
+}
+
+/// The clients of a process. It does not check who asks for one.
+#[derive(Debug)]
+pub(super) struct Clients {
+    cache: Mutex<HashMap<ClientKey, Cached>>,
+    /// Held while a client is made, which reads certificates. Cached ones do not wait for it.
+    making: Mutex<()>,
+    /// The networks that URLs may lead to.
+    pub(super) networks: Networks,
+    pub(super) reads_profiles: bool,
+}
+
+impl Clients {
+    pub(super) fn new(networks: Networks, reads_profiles: bool) -> Self {
+        Self {
+            cache: Mutex::default(),
+            making: Mutex::default(),
+            networks,
+            reads_profiles,
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn insert(&self, location: &Location, store: Store) {
+        let key = (location.scheme, location.bucket.clone(), None);
+        let (secret, used) = (None, Instant::now());
+        self.cache.lock().insert(
+            key,
+            Cached {
+                store,
+                secret,
+                used,
+            },
+        );
+    }
+
+    /// Returns the client of a bucket, with the credentials of a secret or else of the process.
+    pub(super) fn get(
+        &self,
+        location: &Location,
+        secret: Option<&Arc<Secret>>,
+    ) -> Result<Store, RemoteError> {
+        let name = secret.map(|secret| secret.name.clone());
+        let key = (location.scheme, location.bucket.clone(), name);
+        if let Some(store) = self.cached(&key, secret) {
+            return Ok(store);
+        }
+        let _alone = self.making.lock();
+        if let Some(store) = self.cached(&key, secret) {
+            return Ok(store);
+        }
+
+        // Endpoints of object stores are not checked: the worker's owner sets them.
+        check_url(&location.bucket, &self.networks).map_err(|closed| RemoteError::from(&closed))?;
+        install_cryptography();
+        let store = match secret {
+            Some(secret) => self.make_for_secret(location, secret).map_err(|problem| {
+                let detail = format!("cannot use the secret `{}`: {problem}", secret.name);
+                RemoteError::Refused { detail }
+            })?,
+            None => self.make(location, None)?,
+        };
+
+        let (mut cache, used) = (self.cache.lock(), Instant::now());
+        cache.insert(
+            key,
+            Cached {
+                store: store.clone(),
+                secret: secret.cloned(),
+                used,
+            },
+        );
+        if cache.len() > CLIENTS_MAX {
+            let oldest = cache.values().map(|cached| cached.used).min();
+            cache.retain(|_, cached| Some(cached.used) != oldest);
+        }
+        Ok(store)
+    }
+
+    fn cached(&self, key: &ClientKey, secret: Option<&Arc<Secret>>) -> Option<Store> {
+        let mut cache = self.cache.lock();
+        let cached = cache.get_mut(key)?;
+        cached.used = Instant::now();
+        (cached.secret.as_ref() == secret).then(|| cached.store.clone())
+    }
+
+    fn make_for_secret(&self, location: &Location, secret: &Secret) -> Result<Store, String> {
+        let variables = settings::from_secret(location.scheme, &secret.env)?;
+        self.make(location, Some(&variables)).map_err(|_| {
+            let names: Vec<&str> = variables.keys().map(String::as_str).collect();
+            format!("a value has the wrong form: check {}", names.join(", "))
+        })
+    }
+
+    /// Makes a client from the variables of a secret alone, or else from the environment.
+    fn make(&self, location: &Location, secret: Option<&Variables>) -> Result<Store, RemoteError> {
+        let bucket = &location.bucket;
+        let connector = Throttled::new(secret.is_some());
+        Ok(match location.scheme {
+            Scheme::S3 => make_s3(self.s3_builder(secret)?, bucket, &connector)?,
+            Scheme::Google => {
+                let builder = match secret {
+                    Some(_) => GoogleCloudStorageBuilder::new(),
+                    None => GoogleCloudStorageBuilder::from_env(),
+                };
+                let builder = configure(builder, secret, GoogleCloudStorageBuilder::with_config)
+                    .with_http_connector(connector)
+                    .with_retry(no_retries());
+                Store::with_pages(builder.with_bucket_name(bucket).build()?)
+            }
+            Scheme::Azure => {
+                let builder = match secret {
+                    Some(_) => MicrosoftAzureBuilder::new(),
+                    None => MicrosoftAzureBuilder::from_env(),
+                };
+                let builder = configure(builder, secret, MicrosoftAzureBuilder::with_config)
+                    .with_http_connector(connector)
+                    .with_retry(no_retries());
+                Store::wrap(builder.with_container_name(bucket).build()?)
+            }
+            Scheme::Web => {
+                let builder = HttpBuilder::new()
+                    .with_http_connector(Connector {
+                        networks: self.networks.clone(),
+                    })
+                    // A URL with `http://` is used as the user wrote it.
+                    .with_config(ClientConfigKey::AllowHttp, "true")
+                    .with_retry(no_retries());
+                Store {
+                    page: Some(Page::new(bucket, &self.networks)),
+                    ..Store::new(Arc::new(builder.with_url(bucket).build()?))
+                }
+            }
+        })
+    }
+
+    fn s3_builder(&self, secret: Option<&Variables>) -> Result<AmazonS3Builder, RemoteError> {
+        if secret.is_some() {
+            return Ok(configure(
+                AmazonS3Builder::new(),
+                secret,
+                AmazonS3Builder::with_config,
+            ));
+        }
+        let profile = if self.reads_profiles {
+            profile::in_use()?
+        } else {
+            None
+        };
+        let builder = configure(
+            AmazonS3Builder::from_env(),
+            profile,
+            AmazonS3Builder::with_config,
+        );
+        check_endpoint(&builder)?;
+        if profile.is_none() && MachineRole::is_next() {
+            return Ok(builder.with_credentials(Arc::new(MachineRole::new()?)));
+        }
+        Ok(builder)
+    }
+}
+
+pub(super) fn install_cryptography() {
+    // An error means that a provider is installed already. It is always the same one.
+    let _taken = rustls::crypto::ring::default_provider().install_default();
+}
+
+fn make_s3(
+    builder: AmazonS3Builder,
+    bucket: &str,
+    connector: &Throttled,
+) -> Result<Store, RemoteError> {
+    // Without credentials, signing a copy would ask for the machine's role.
+    let is_signed = builder
+        .get_config_value(&AmazonS3ConfigKey::SkipSignature)
+        .is_none_or(|skips| skips == "false");
+    let store = builder
+        .with_http_connector(connector.clone())
+        .with_retry(no_retries())
+        .with_bucket_name(bucket)
+        .build()?;
+    let copier = connector
+        .client()
+        .filter(|_| is_signed)
+        .map(|client| Copier {
+            store: store.clone(),
+            client,
+            bucket: bucket.to_owned(),
+        });
+    Ok(Store {
+        copier: copier.map(Arc::new),
+        ..Store::with_pages(store)
+    })
+}
+
+/// Gives variables and our timeouts to the builder of any store.
+fn configure<B, K: FromStr>(
+    builder: B,
+    variables: Option<&Variables>,
+    set: impl Fn(B, K, String) -> B,
+) -> B {
+    let timeouts = [
+        ("timeout", READ_TIMEOUT),
+        ("connect_timeout", CONNECT_TIMEOUT),
+    ]
+    .map(|(name, time)| (name.to_owned(), format!("{}s", time.as_secs())));
+    variables
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| (name.to_ascii_lowercase(), value.clone()))
+        .chain(timeouts)
+        .filter_map(|(name, value)| Some((name.parse().ok()?, value)))
+        .fold(builder, |builder, (key, value)| set(builder, key, value))
+}
+
+pub(super) fn no_retries() -> RetryConfig {
+    RetryConfig {
+        max_retries: 0,
+        ..RetryConfig::default()
+    }
+}
+
+/// Returns an error for the most common mistake with a private S3 endpoint.
+fn check_endpoint(builder: &AmazonS3Builder) -> Result<(), RemoteError> {
+    let value = |key: AmazonS3ConfigKey| builder.get_config_value(&key).unwrap_or_default();
+    let allowed = AmazonS3ConfigKey::from_str("aws_allow_http").map(value);
+    let endpoint = value(AmazonS3ConfigKey::Endpoint);
+    if endpoint.starts_with("http://") && allowed.is_ok_and(|allowed| allowed != "true") {
+        return Err(RemoteError::Refused {
+            detail: "the worker's AWS_ENDPOINT is http://, which needs AWS_ALLOW_HTTP=true"
+                .to_owned(),
+        });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::azure::AzureConfigKey;
+    use object_store::gcp::GoogleConfigKey;
+
+    use super::*;
+
+    fn is_read(variable: &str) -> bool {
+        let key = variable.to_ascii_lowercase();
+        match variable.split_once('_') {
+            Some(("AWS", _)) => AmazonS3ConfigKey::from_str(&key).is_ok(),
+            Some(("AZURE", _)) => AzureConfigKey::from_str(&key).is_ok(),
+            Some(("GOOGLE", _)) => GoogleConfigKey::from_str(&key).is_ok(),
+            _ => panic!("{variable} belongs to no store"),
+        }
+    }
+
+    #[test]
+    fn manual_tells_which_variables_stores_read_and_which_they_do_not() {
+        let manual = include_str!("../../../../docs/object-stores.md");
+        let (read, rest) = manual.split_once("does not read").unwrap();
+        let (not_read, _) = rest.split_once("\n\n").unwrap();
+        for (text, expected, count) in [(read, true, 18), (not_read, false, 3)] {
+            let words = text.split(|letter: char| !letter.is_ascii_uppercase() && letter != '_');
+            let variables: Vec<&str> = words
+                .filter(|word| word.len() > 1 && word.contains('_'))
+                .collect();
+            assert!(variables.len() >= count, "{variables:?}");
+            for variable in variables {
+                assert_eq!(is_read(variable), expected, "{variable}");
+            }
+        }
+    }
+}
