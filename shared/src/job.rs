@@ -68,6 +68,13 @@ pub fn is_url(path: &str) -> bool {
     SCHEMES_READ.iter().any(|scheme| path.starts_with(scheme))
 }
 
+/// Returns true if a path is in an object store.
+pub(crate) fn is_in_store(path: &str) -> bool {
+    SCHEMES_WRITTEN
+        .iter()
+        .any(|scheme| path.starts_with(scheme))
+}
+
 /// Where a job's output goes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OutputLocation {
@@ -448,7 +455,7 @@ fn check_output(output: &OutputLocation) -> Result<(), SpecError> {
         OutputLocation::Dataset { name: None } => Ok(()),
         OutputLocation::Dataset { name: Some(name) } => dataset::check_name("output", name),
         OutputLocation::Objects { url } => {
-            if SCHEMES_WRITTEN.iter().any(|scheme| url.starts_with(scheme)) {
+            if is_in_store(url) {
                 return check_url("output", url);
             }
             Err(SpecError {

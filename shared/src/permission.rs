@@ -11,9 +11,11 @@ use crate::commands::{
 use crate::features::{Features, needs_tables};
 use crate::files::{GLOB_CHARACTERS, OPEN_FILES_LABEL, OpenFiles};
 use crate::ids::{TaskId, TaskKind};
-use crate::job::{InputPattern, JobSpec, OutputLocation, StepSpec, is_url};
+use crate::job::{InputPattern, JobSpec, OutputLocation, StepSpec, is_in_store, is_url};
 use crate::networks::{NETWORKS_LABEL, Networks};
 use crate::notify::Notify;
+use crate::secrets;
+use crate::settings::KEEPS_CREDENTIALS_LABEL;
 use crate::task_settings::is_map_only;
 
 /// A worker's labels.
@@ -30,7 +32,7 @@ pub struct Rule {
 }
 
 /// All rules, in the order in which they are explained.
-pub const RULES: [Rule; 7] = [
+pub const RULES: [Rule; 8] = [
     Rule {
         holds: has_tables,
         ability: "have SQL, Parquet and Delta (not vivat-lite)",
@@ -55,6 +57,11 @@ pub const RULES: [Rule; 7] = [
         holds: reaches_urls,
         ability: "reach its URLs (--url-networks)",
         refusal: "it may not reach the job's URLs (--url-networks)",
+    },
+    Rule {
+        holds: shares_credentials,
+        ability: "share their credentials (--own-credentials)",
+        refusal: "it keeps its credentials (--own-credentials), and the job names no --secret",
     },
     Rule {
         holds: confines,
@@ -194,6 +201,21 @@ fn reaches_urls(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
         && output.is_none_or(|url| open.may_have(url))
 }
 
+/// Returns false if the job needs the worker's own credentials, and the worker keeps them. Only
+/// workers know what a secret opens, so a job that names one passes.
+fn shares_credentials(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
+    if !labels.contains_key(KEEPS_CREDENTIALS_LABEL)
+        || task.kind == TaskKind::Notify
+        || secrets::are_named(spec)
+    {
+        return true;
+    }
+    let side_files = spec.side_files.iter().map(|file| &file.location);
+    let mut inputs = spec.inputs.iter().chain(side_files);
+    !matches!(spec.output, OutputLocation::Objects { .. })
+        && !inputs.any(|input| is_in_store(&input.path))
+}
+
 fn is_file(input: &InputPattern) -> bool {
     input.dataset().is_none() && !is_url(&input.path)
 }
@@ -241,6 +263,32 @@ mod tests {
                 "{program}"
             );
         }
+    }
+
+    #[test]
+    fn worker_that_keeps_its_credentials_is_left_out_of_jobs_that_need_them() {
+        let mut sharing = Labels::new();
+        crate::features::announce(&mut sharing);
+        let mut keeping = sharing.clone();
+        keeping.insert(KEEPS_CREDENTIALS_LABEL.to_owned(), "on".to_owned());
+        let round = crate::ids::RoundId {
+            job: crate::ids::JobId(1),
+            step: 0,
+            round: 0,
+        };
+        let task = TaskId::control(round, TaskKind::Plan);
+
+        let steps = vec![StepSpec::once("grep", 1)];
+        let mut spec = JobSpec::new(Vec::new(), steps, OutputLocation::Dataset { name: None });
+        assert_eq!(refusal(&keeping, &spec, task), None);
+
+        let url = "s3://lake/out".to_owned();
+        spec.output = OutputLocation::Objects { url };
+        assert_eq!(refusal(&sharing, &spec, task), None);
+        assert!(refusal(&keeping, &spec, task).unwrap().contains("--secret"));
+
+        secrets::add(&mut spec, &["lake".to_owned()]);
+        assert_eq!(refusal(&keeping, &spec, task), None);
     }
 
     #[test]

@@ -18,6 +18,8 @@ pub const COMMAND_MEMORY_LABEL: &str = "setting.command-memory";
 /// Extra files that commands may read, in the format of [`crate::files::OpenFiles`]. Missing if
 /// there are none, or too many for a label.
 pub const COMMAND_READS_LABEL: &str = "setting.command-reads";
+/// [`ON`] if jobs may not use the worker's own credentials. Missing if they may.
+pub const KEEPS_CREDENTIALS_LABEL: &str = "setting.keeps-credentials";
 
 /// The value of a setting that is on.
 pub const ON: &str = "on";

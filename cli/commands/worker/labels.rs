@@ -1,11 +1,12 @@
 //! The worker settings that affect jobs. A worker reports them as labels, and commands show them.
 
+use vivat_files::secrets::OwnCredentials;
 use vivat_shared::commands::PROGRAMS_LABEL;
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::settings::{
     BANDWIDTH_LABEL, COMMAND_MEMORY_LABEL, COMMAND_NETWORK_LABEL, COMMAND_READS_LABEL, HOURS_LABEL,
-    MEMORY_LABEL, OFF, ON,
+    KEEPS_CREDENTIALS_LABEL, MEMORY_LABEL, OFF, ON,
 };
 use vivat_view::failure::Failure;
 use vivat_worker::{WorkerConfig, command_memory_bytes};
@@ -27,11 +28,13 @@ pub fn publish(config: &mut WorkerConfig, memory_bytes: u64) {
     let fits = (1..=READS_BYTES_MAX).contains(&reads.len());
     let hours = config.hours.as_ref().map(ToString::to_string);
     let bandwidth = config.bandwidth_bytes_per_second;
+    let keeps = config.own_credentials == OwnCredentials::Keep;
     let labels = [
         (MEMORY_LABEL, Some(memory_bytes.to_string())),
         (COMMAND_NETWORK_LABEL, Some(network.to_owned())),
         (COMMAND_MEMORY_LABEL, Some(command_memory.to_string())),
         (COMMAND_READS_LABEL, fits.then_some(reads)),
+        (KEEPS_CREDENTIALS_LABEL, keeps.then(|| ON.to_owned())),
         (HOURS_LABEL, hours),
         (BANDWIDTH_LABEL, bandwidth.map(|bytes| bytes.to_string())),
     ];

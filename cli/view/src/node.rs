@@ -73,6 +73,7 @@ struct Settings<'a> {
     programs: Option<Vec<&'a str>>,
     files: Option<Vec<String>>,
     url_networks: Option<&'a str>,
+    own_credentials: Option<&'a str>,
     hours: Option<&'a str>,
     memory_bytes: Option<ByteSize>,
     bandwidth_bytes: Option<ByteSize>,
@@ -110,6 +111,7 @@ impl<'a> Node<'a> {
                 programs: list(PROGRAMS_LABEL, PROGRAMS_SEPARATOR),
                 files: paths(OPEN_FILES_LABEL),
                 url_networks: text(NETWORKS_LABEL),
+                own_credentials: text(settings::KEEPS_CREDENTIALS_LABEL).and(Some("keep")),
                 hours: text(settings::HOURS_LABEL),
                 memory_bytes: bytes(settings::MEMORY_LABEL),
                 bandwidth_bytes: bytes(settings::BANDWIDTH_LABEL),
@@ -212,6 +214,9 @@ impl Settings<'_> {
         lines.push(("memory", memory.to_string()));
         if let Some(bytes) = self.bandwidth_bytes {
             lines.push(("traffic", format!("{bytes} per second at most")));
+        }
+        if self.own_credentials.is_some() {
+            lines.push(("credentials", "its own are kept from jobs".to_owned()));
         }
         let (memory, reads) = (self.command_memory_bytes, self.command_reads.as_ref());
         let commands = [

@@ -14,14 +14,15 @@ use vivat_shared::job::JobSpec;
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::permission::refusal;
 use vivat_shared::resources::Resources;
-use vivat_shared::settings::COMMAND_NETWORK_LABEL;
+use vivat_shared::settings::{COMMAND_NETWORK_LABEL, KEEPS_CREDENTIALS_LABEL};
 use vivat_shared::task_settings::is_map_only;
 use vivat_shared::view::RELEASE_LABEL;
 
 use crate::state::{Job, Worker};
 
 /// The labels that [`permits`] reads.
-const SETTINGS: [&str; 9] = [
+const SETTINGS: [&str; 10] = [
+    KEEPS_CREDENTIALS_LABEL,
     ENVIRONMENTS_LABEL,
     RELEASE_LABEL,
     FEATURES_LABEL,
