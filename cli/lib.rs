@@ -265,6 +265,9 @@ fn explain(error: &clap::Error, arguments: &[OsString]) -> Parsed {
         return Parsed::Failed(Failure::usage(message).hint("see --help"));
     }
     let _unread = error.print();
+    if let Some(hint) = args::secrets::hint_for_foreign_flag(error) {
+        process::terminal::note(&format!("hint: {hint}"));
+    }
     Parsed::Text(ExitCode::from(exit::USAGE))
 }
 

@@ -17,6 +17,7 @@ use vivat_shared::cause::FailureCause;
 
 use crate::args::{Cli, FlagSources};
 use crate::config::{self, environment};
+use crate::draft::secrets::SecretSource;
 use crate::draft::{Draft, job_file};
 use crate::formats;
 use lists::{Lines, check, compare, released};
@@ -386,7 +387,7 @@ fn released_job_files_are_accepted_with_all_their_parameters() {
         };
         let given = FlagSources::new(matches.subcommand_matches("run").unwrap(), &[]);
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let draft = Draft::new(args.what, &args.job, &given, root);
+        let draft = Draft::new(args.what, &args.job, &given, root, SecretSource::Workers);
         assert!(draft.is_ok(), "{path}: {draft:?}");
     }
 }

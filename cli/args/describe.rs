@@ -26,6 +26,9 @@ pub struct DescribeArgs {
         help = format!("The format, if it cannot be detected: {}", table_formats())
     )]
     pub format: Option<FormatArg>,
+    /// Your file NAME.toml with keys for URLs; this machine reads them, also with a cluster
+    #[arg(long = "secret", value_name = "NAME")]
+    pub secrets: Vec<String>,
     /// How it is written.
     #[command(flatten)]
     pub reading: ReadingArgs,

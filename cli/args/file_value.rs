@@ -34,6 +34,45 @@ impl fmt::Display for Scalar {
     }
 }
 
+/// One text or a list of them.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(untagged)]
+pub enum OneOrMany {
+    /// `"a.txt"`
+    One(String),
+    /// `["a.txt", "b.txt"]`
+    Many(Vec<String>),
+}
+
+impl Default for OneOrMany {
+    fn default() -> Self {
+        Self::Many(Vec::new())
+    }
+}
+
+impl OneOrMany {
+    /// Returns the texts as a list.
+    pub fn list(self) -> Vec<String> {
+        match self {
+            Self::One(one) => vec![one],
+            Self::Many(many) => many,
+        }
+    }
+}
+
+/// Reads one text or a list of them, for a flag that may be repeated.
+///
+/// # Errors
+///
+/// If the value is neither. The error does not quote it.
+pub fn list<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<String>, D::Error> {
+    OneOrMany::deserialize(value)
+        .map(OneOrMany::list)
+        .map_err(|_| {
+            de::Error::custom(format_args!("{UNPARSED}it takes a text or a list of texts"))
+        })
+}
+
 /// Reads a text as a `T`, for a field that is a `T` or an `Option<T>`.
 ///
 /// # Errors

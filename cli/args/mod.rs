@@ -16,6 +16,7 @@ pub mod job;
 pub mod mrjob;
 pub mod process;
 pub mod reading;
+pub mod secrets;
 pub mod service;
 pub mod settings;
 pub mod sql;

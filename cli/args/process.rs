@@ -15,6 +15,7 @@ use super::Switch;
 use super::admission::{WorkerJoinArgs, certificate_life};
 use super::amounts::{MEMORY_DEFAULT, Memory};
 use super::commands::CommandArgs;
+use super::secrets::SecretsArgs;
 use super::settings::switch;
 
 /// `vivat dev`
@@ -59,6 +60,9 @@ pub struct DevArgs {
     /// Do not restart a child process that died
     #[arg(long, switch())]
     pub no_restart: bool,
+    /// Which credentials jobs get.
+    #[command(flatten)]
+    pub credentials: SecretsArgs,
 }
 
 /// Checks that a prefix makes a valid dataset name once a date and a time are appended.
@@ -283,6 +287,9 @@ pub struct WorkerArgs {
     /// joining a party: public]
     #[arg(long, value_name = "NETWORK,...", value_delimiter = ',')]
     pub url_networks: Option<Vec<Networks>>,
+    /// Which credentials jobs get.
+    #[command(flatten)]
+    pub credentials: SecretsArgs,
     /// What jobs may run.
     #[command(flatten)]
     pub commands: CommandArgs,

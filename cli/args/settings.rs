@@ -11,7 +11,7 @@ use vivat_view::quantity::{ByteSize, TimeSpan};
 
 use super::Switch;
 use super::amounts::Reducers;
-use super::file_value::{scalar, text};
+use super::file_value::{list, scalar, text};
 use super::reading::{FormatArg, ReadingArgs, formats};
 
 /// Parses `on` or `off`.
@@ -132,6 +132,11 @@ pub struct JobArgs {
     #[arg(long, value_name = "NAME=AMOUNT,...")]
     #[serde(deserialize_with = "text::<Resources, _, _>")]
     pub needs: Option<Resources>,
+    /// A secret of the workers: variables for commands, or keys for URLs. Without a cluster, your
+    /// variable NAME, or your file NAME.toml or NAME
+    #[arg(long = "secret", value_name = "NAME")]
+    #[serde(rename = "secret", deserialize_with = "list")]
+    pub secrets: Vec<String>,
     /// Submit only once: the same key always returns the same job
     #[arg(long, value_name = "KEY")]
     pub key: Option<String>,

@@ -15,7 +15,7 @@ use toml::de::DeTable;
 use vivat_view::failure::Failure;
 
 use crate::args::FlagSources;
-use crate::args::file_value::{Scalar, UNPARSED};
+use crate::args::file_value::{OneOrMany, Scalar, UNPARSED};
 use crate::args::reading::ReadingArgs;
 use crate::args::settings::JobArgs;
 
@@ -150,32 +150,6 @@ impl ParamFile {
                 let items: Vec<_> = items.iter().map(|item| json!(item.to_string())).collect();
                 json!(items).to_string()
             }
-        }
-    }
-}
-
-/// One path or a list of them.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(untagged)]
-pub enum OneOrMany {
-    /// `"a.txt"`
-    One(String),
-    /// `["a.txt", "b.txt"]`
-    Many(Vec<String>),
-}
-
-impl Default for OneOrMany {
-    fn default() -> Self {
-        Self::Many(Vec::new())
-    }
-}
-
-impl OneOrMany {
-    /// Returns the paths as a list.
-    pub fn list(self) -> Vec<String> {
-        match self {
-            Self::One(one) => vec![one],
-            Self::Many(many) => many,
         }
     }
 }

@@ -10,6 +10,7 @@ pub mod piped;
 pub mod programs;
 pub mod reading;
 mod reducers;
+pub mod secrets;
 mod step_names;
 mod table_output;
 pub mod task_flags;
@@ -35,6 +36,7 @@ use self::job_file::{JobFile, StepFile};
 use self::paths::Location;
 use self::piped::Piped;
 use self::reading::{check_reading, check_values, is_typed, reading_of, table_format};
+use self::secrets::{NamedSecrets, SecretSource};
 use self::step_names::{check_names, step_input};
 use crate::args::FlagSources;
 use crate::args::job::{ProgramArgs, job_file};
@@ -58,6 +60,8 @@ pub struct Draft {
     pub key: Option<String>,
     /// The resolved side files, by name.
     pub side_files: SideFiles,
+    /// The secrets that the job names.
+    pub secrets: NamedSecrets,
     /// The job as it was typed, and by whom.
     pub typed: Submission,
     /// What this process has noticed about the inputs.
@@ -100,8 +104,9 @@ impl Draft {
         args: &JobArgs,
         given: &FlagSources<'_>,
         directory: &Path,
+        source: SecretSource,
     ) -> Result<Self, Failure> {
-        Self::build(what, args, given, directory, None)
+        Self::build(what, args, given, directory, source, None)
     }
 
     /// `first` is an earlier draft of the same job. It has read the pipes and counted the reducers.
@@ -110,6 +115,7 @@ impl Draft {
         args: &JobArgs,
         given: &FlagSources<'_>,
         directory: &Path,
+        source: SecretSource,
         first: Option<Self>,
     ) -> Result<Self, Failure> {
         let (what, module) = what.with_module();
@@ -122,6 +128,7 @@ impl Draft {
         let typed_inputs = inputs::typed(what, &file);
         let steps = steps(&file.step, &params, &settings, given);
         let steps = steps.map_err(|failure| inputs::with_input(failure, &typed_inputs))?;
+        let secrets = NamedSecrets::for_job(&settings.secrets, &steps, source)?;
         settings.name.get_or_insert_with(|| name_of(&steps));
         let is_asked = given.is_set("speculation") || file.has_key("speculation");
         settings.speculation &= is_asked || task_flags::has_backups_by_default(&steps, &settings);
@@ -167,6 +174,7 @@ impl Draft {
             steps: expanded,
             key: settings.key.clone(),
             side_files,
+            secrets,
             typed: submission,
             is_interim: false,
             details,
@@ -228,7 +236,7 @@ impl Draft {
     /// Exit 2 when a value is out of its bounds.
     pub fn spec(&self, output: OutputLocation, host: &HostIdentity) -> Result<JobSpec, Failure> {
         let settings = self.settings.clone();
-        let spec = JobSpec {
+        let mut spec = JobSpec {
             name: settings.name.unwrap_or_default(),
             comment: settings.comment.unwrap_or_default(),
             inputs: self
@@ -259,6 +267,7 @@ impl Draft {
                 })
                 .collect(),
         };
+        vivat_shared::secrets::add(&mut spec, &self.secrets.names);
         inputs::check(spec).map_err(|error| {
             Failure::new(
                 "invalid-job",

@@ -11,6 +11,7 @@ use vivat_shared::limits::REDUCERS_MAX;
 use vivat_view::failure::Failure;
 
 use super::Draft;
+use super::secrets::SecretSource;
 use crate::app::App;
 use crate::args::FlagSources;
 use crate::args::amounts::Reducers;
@@ -37,7 +38,8 @@ impl Draft {
         given: &FlagSources<'_>,
         directory: &Path,
     ) -> Result<Self, Failure> {
-        let first = Self::new(what.clone(), args, given, directory)?;
+        let source = SecretSource::new(app);
+        let first = Self::new(what.clone(), args, given, directory, source)?;
         // The plans of stages choose their own tasks.
         if first.settings.reducers != Reducers::Auto || first.steps.iter().all(StepSpec::has_stages)
         {
@@ -47,7 +49,7 @@ impl Draft {
         let with_count = |count| {
             let mut first = first.clone();
             first.settings.reducers = Reducers::Count(count);
-            Self::build(what.clone(), args, given, directory, Some(first))
+            Self::build(what.clone(), args, given, directory, source, Some(first))
         };
 
         // The same line must find its job again after the input has grown. The job tells only the

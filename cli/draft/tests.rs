@@ -13,7 +13,13 @@ fn draft(words: &[&str], configured: &[String]) -> Result<Draft, Failure> {
     };
     let matches = matches.subcommand_matches("run").unwrap();
     let given = FlagSources::new(matches, configured);
-    Draft::new(args.what, &args.job, &given, Path::new("/project"))
+    Draft::new(
+        args.what,
+        &args.job,
+        &given,
+        Path::new("/project"),
+        SecretSource::Workers,
+    )
 }
 
 fn job_file(text: &str) -> (tempfile::TempDir, String) {

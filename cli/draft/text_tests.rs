@@ -10,6 +10,7 @@ use clap::{CommandFactory, FromArgMatches};
 use crate::args::{Cli, Command, FlagSources};
 use crate::draft::Draft;
 use crate::draft::paths::Location;
+use crate::draft::secrets::SecretSource;
 use vivat_view::job_text::{command_line, job_file};
 
 fn drafted(words: &[&str], directory: &Path) -> (JobSpec, Submission) {
@@ -18,7 +19,14 @@ fn drafted(words: &[&str], directory: &Path) -> (JobSpec, Submission) {
         panic!("not the command that was typed");
     };
     let given = FlagSources::new(matches.subcommand_matches("run").unwrap(), &[]);
-    let draft = Draft::new(args.what, &args.job, &given, directory).unwrap();
+    let draft = Draft::new(
+        args.what,
+        &args.job,
+        &given,
+        directory,
+        SecretSource::Workers,
+    )
+    .unwrap();
     let host = vivat_shared::job::HostIdentity("here".to_owned());
     let output = match &draft.output {
         Some(output) => output.clone(),
@@ -44,6 +52,8 @@ fn job_that_is_written_as_a_file_and_as_a_command_is_the_same_job() {
         "--reducers=7",
         "--priority=80",
         "--max-running=3",
+        "--secret=lake",
+        "--secret=TOKEN",
         "--name=by team",
         "--speculation=off",
         "--overwrite",

@@ -23,6 +23,7 @@ use crate::args::reading::ReadingArgs;
 use crate::draft::inputs;
 use crate::draft::paths::{self, Location, LocationKind};
 use crate::draft::reading::check_reading;
+use crate::draft::secrets::{NamedSecrets, SecretSource};
 
 /// Characters of an example that are shown in a table.
 const EXAMPLE_CHARACTERS: usize = 30;
@@ -64,6 +65,9 @@ pub async fn describe(app: &App, args: DescribeArgs) -> Result<(), Failure> {
     let reading = args.reading.reading(table);
     let flags = flags(&args.reading);
     check_reading(&reading, InputFormat::Csv)?;
+    if app.cluster.is_none() || !args.secrets.is_empty() {
+        NamedSecrets::open(&args.secrets, SecretSource::Caller)?;
+    }
     let mut places = inputs::locations(&args.inputs, &paths::current_dir()?)?;
     let _piped = inputs::take_piped(&mut places)?;
     let mut found = Vec::new();

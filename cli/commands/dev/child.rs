@@ -73,6 +73,9 @@ impl Child {
                 format!("--listen={}", member.addresses[0]),
             ]),
         }
+        if member.role == Role::Worker {
+            arguments.extend(args.credentials.words());
+        }
         arguments.push(format!("--parent={}", std::process::id()));
         let log = layout.logs().join(format!("{}.log", member.name));
         fs::create_dir_all(layout.logs())

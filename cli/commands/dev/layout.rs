@@ -319,6 +319,7 @@ mod tests {
             port: 0,
             no_restart: false,
             ui: false,
+            credentials: crate::args::secrets::SecretsArgs::default(),
         }
     }
 

@@ -7,10 +7,12 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use vivat_client::LeaderClient;
+use vivat_files::remote::{ClientAccess, set_client_access};
 use vivat_shared::compat::Figures;
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::job::{JobSpec, StepSpec, is_url};
 use vivat_shared::query::QUERY;
+use vivat_shared::secrets;
 use vivat_shared::shown::shown;
 use vivat_shared::stage::part_suffix;
 use vivat_shared::table_output::TableOutput;
@@ -41,7 +43,7 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
         return Err(Failure::usage(format!("the result is a table in {place}"))
             .hint(format!("vivat sql \"select * from '{place}'\"")));
     }
-    if vivat_view::result::is_replaced(client, &view).await? {
+    if is_replaced(client, &view, spec.as_ref()).await? {
         let message = format!(
             "the result of {job} in {} was replaced",
             shown(&view.output)
@@ -85,6 +87,29 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
             table_file::print(app, StoredTable { parts, encoding }, format).await
         }
     }
+}
+
+/// Returns true if another result has taken the job's place. This is the first look at the output,
+/// which only a secret of the workers may open.
+async fn is_replaced(
+    client: &LeaderClient,
+    view: &JobView,
+    spec: Option<&JobSpec>,
+) -> Result<bool, Failure> {
+    let names = spec.map(secrets::names).unwrap_or_default();
+    if names.is_empty() || !is_url(&view.output) {
+        return vivat_view::result::is_replaced(client, view).await;
+    }
+    set_client_access(ClientAccess::WorkersHaveKeys);
+    vivat_view::result::is_replaced(client, view)
+        .await
+        .map_err(|failure| {
+            failure.hint(format!(
+                "let the workers read it: vivat each {} --secret {} -- cat",
+                vivat_view::format::quoted(&shown(&view.output)),
+                names.join(" --secret ")
+            ))
+        })
 }
 
 /// Returns true if a terminal gets the result as one table, and not as its stored bytes.

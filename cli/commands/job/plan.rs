@@ -6,9 +6,9 @@ use vivat_client::data::DatasetView;
 use vivat_client::{ClientError, LeaderClient, host};
 use vivat_files::output::{Contents, Layout, Output, Owner};
 use vivat_files::remote::{Stores, off_runtime};
-use vivat_files::source::{Cutting, InputPreview, Sharing, preview, waiting};
+use vivat_files::source::{Cutting, InputPreview, Preview, Sharing, preview, waiting};
 use vivat_shared::ids::JobId;
-use vivat_shared::job::{JobSpec, OutputLocation, StepInput};
+use vivat_shared::job::{JobSpec, OutputLocation, StepInput, is_url};
 use vivat_view::failure::{Failure, exit};
 use vivat_view::quantity::ByteSize;
 use vivat_view::query;
@@ -55,10 +55,11 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
                 appends: table.appends,
             }
         }
+        Some(place) if is_left_to_workers(&draft, client, &place.path) => OutputAction::Unknown,
         Some(_) => action(&draft, &spec, client).await?,
         None => OutputAction::Unnamed,
     };
-    let inputs = spec.inputs.iter().map(|it| &it.display).zip(found.patterns);
+    let inputs = named_inputs(&draft, &spec, client, found.patterns);
     let steps = spec.steps.iter().map(|step| Step {
         program: &step.program,
         parameters: &step.parameters,
@@ -68,7 +69,8 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
     });
     let plan = Plan {
         spec: &spec,
-        inputs: Vec::from_iter(inputs.map(|(input, found)| Input { input, found })),
+        inputs,
+        secrets: &draft.secrets.names,
         sum: found.sum,
         steps: steps.collect(),
         parts: spec.steps.last().map_or(0, |step| step.reducers),
@@ -83,12 +85,40 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
             OutputAction::Replaced { files, bytes } => Some(Replaced { files, bytes }),
             OutputAction::Unnamed
             | OutputAction::Created
+            | OutputAction::Unknown
             | OutputAction::Refused { .. }
             | OutputAction::Delta { .. } => None,
         },
         reuse: Reuse::find(&draft, &spec, client, uploads).await?,
     };
     app.show(&plan, &spec.name, &facts(plan.facts(action.text()), 10))
+}
+
+/// Returns true if a secret of the workers may open a place. This machine's keys could then lead to
+/// another server with a bucket of the same name.
+pub(super) fn is_left_to_workers(draft: &Draft, client: Option<&LeaderClient>, path: &str) -> bool {
+    client.is_some() && !draft.secrets.names.is_empty() && is_url(path)
+}
+
+/// Returns all inputs. `found` has the figures of those that this machine has listed.
+fn named_inputs<'a>(
+    draft: &Draft,
+    spec: &'a JobSpec,
+    client: Option<&LeaderClient>,
+    found: Vec<Preview>,
+) -> Vec<Input<'a>> {
+    let mut found = found.into_iter();
+    let mut inputs = Vec::new();
+    for pattern in &spec.inputs {
+        let is_unlisted = is_left_to_workers(draft, client, &pattern.path);
+        let found = if is_unlisted { None } else { found.next() };
+        inputs.push(Input {
+            input: &pattern.display,
+            found: found.unwrap_or_default(),
+            is_unlisted,
+        });
+    }
+    inputs
 }
 
 async fn inputs(
@@ -116,7 +146,9 @@ async fn inputs(
             Some(_) | None => Sharing::Nothing,
         },
     };
-    let found = preview(&spec.inputs, &draft.own_output(), cutting, client).await;
+    let mut listed = spec.inputs.clone();
+    listed.retain(|pattern| !is_left_to_workers(draft, client, &pattern.path));
+    let found = preview(&listed, &draft.own_output(), cutting, client).await;
     let mut found = found?;
     // A query has no maps.
     if query::has_no_maps(&spec.steps) {
@@ -131,6 +163,8 @@ async fn inputs(
 enum OutputAction {
     /// No output is named.
     Unnamed,
+    /// Only the workers can look there.
+    Unknown,
     /// Nothing is there.
     Created,
     /// The existing output is replaced. It has this many files and bytes.
@@ -145,6 +179,7 @@ impl OutputAction {
     fn word(self) -> &'static str {
         match self {
             Self::Unnamed => "none",
+            Self::Unknown => "unknown",
             Self::Created => "created",
             Self::Replaced { .. } => "replaced",
             Self::Refused { .. } => "refused",
@@ -155,6 +190,7 @@ impl OutputAction {
     fn text(self) -> String {
         match self {
             Self::Unnamed => "printed by `run`, kept as a dataset by `submit`".to_owned(),
+            Self::Unknown => "only the workers can look there".to_owned(),
             Self::Created => "nothing is there".to_owned(),
             Self::Delta { appends } => format!(
                 "{} a Delta table; `explain` in `vivat sql` checks it, and counts new files",
@@ -184,7 +220,7 @@ async fn action(
         &spec.output,
         Owner::NOBODY,
         layout,
-        &Stores::default(),
+        &Stores::for_client(),
         waiting(),
     )?;
     let there = match (output, &spec.output, client) {

@@ -9,6 +9,7 @@ use vivat_shared::job::JobSpec;
 use vivat_view::failure::Failure;
 use vivat_view::quantity::counted;
 
+use super::plan::is_left_to_workers;
 use crate::commands::run::fit::replaced_dataset;
 use crate::draft::paths::LocationKind;
 use crate::draft::{Draft, build_program};
@@ -43,7 +44,8 @@ const REASONS: [(Reason, &str, &str); 9] = [
 pub struct Reuse(BTreeMap<Reason, u64>);
 
 impl Reuse {
-    /// Returns `None` if only the job can tell: it compares copies of the files, or fetches some.
+    /// Returns `None` if only the job can tell: it compares copies of the files, fetches some, or
+    /// has the keys.
     pub async fn find(
         draft: &Draft,
         spec: &JobSpec,
@@ -55,7 +57,12 @@ impl Reuse {
             .side_files
             .iter()
             .any(|it| it.1.kind != LocationKind::Files);
-        if !draft.reuses() || is_copied || is_fetched {
+        let needs_secret = draft
+            .inputs
+            .iter()
+            .chain(&draft.output)
+            .any(|place| is_left_to_workers(draft, client, &place.path));
+        if !draft.reuses() || needs_secret || is_copied || is_fetched {
             return Ok(None);
         }
         let replaced = match client {

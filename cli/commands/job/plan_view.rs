@@ -14,6 +14,7 @@ use super::plan_workers::Candidate;
 
 /// How many inputs are listed one by one: a shell may have expanded a glob to thousands.
 const INPUTS_SHOWN_MAX: usize = 64;
+const UNLISTED: &str = "only the workers can list it";
 
 #[derive(Serialize)]
 pub struct Plan<'a> {
@@ -23,6 +24,8 @@ pub struct Plan<'a> {
     #[serde(flatten)]
     pub sum: Preview,
     pub steps: Vec<Step<'a>>,
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    pub secrets: &'a [String],
     pub parts: u32,
     pub workers: Vec<Candidate>,
     pub slots: u32,
@@ -53,6 +56,9 @@ pub struct Input<'a> {
     pub input: &'a str,
     #[serde(flatten)]
     pub found: Preview,
+    /// Only the workers can list it, so it counts as empty.
+    #[serde(rename = "unlisted", skip_serializing_if = "std::ops::Not::not")]
+    pub is_unlisted: bool,
 }
 
 #[derive(Serialize)]
@@ -71,11 +77,26 @@ pub struct Replaced {
     pub bytes: u64,
 }
 
+impl Input<'_> {
+    fn text(&self) -> String {
+        if self.is_unlisted {
+            format!("{}: {UNLISTED}", self.input)
+        } else {
+            format!("{}: {}", self.input, preview_text(self.found))
+        }
+    }
+}
+
 impl Plan<'_> {
     /// Returns the labels and texts. `action` says what happens at the output's path.
     pub fn facts(&self, action: String) -> Vec<(&'static str, String)> {
         let spec = self.spec;
-        let mut input = preview_text(self.sum);
+        let unlisted = self.inputs.iter().filter(|input| input.is_unlisted).count();
+        let mut input = match unlisted {
+            0 => preview_text(self.sum),
+            _ if unlisted == self.inputs.len() => UNLISTED.to_owned(),
+            _ => format!("at least {}", preview_text(self.sum)),
+        };
         if let Some(hint) = spec.size_hint_bytes {
             input += &format!("; expected {}", ByteSize(hint));
         }
@@ -83,11 +104,12 @@ impl Plan<'_> {
             ("name", spec.name.clone()),
             ("comment", spec.comment.clone()),
             ("source", spec.source.clone()),
+            ("secrets", self.secrets.join(", ")),
             ("input", input),
         ];
         if self.inputs.len() > 1 {
             for it in self.inputs.iter().take(INPUTS_SHOWN_MAX) {
-                lines.push(("", format!("{}: {}", it.input, preview_text(it.found))));
+                lines.push(("", it.text()));
             }
         }
         if let more @ 1.. = self.inputs.len().saturating_sub(INPUTS_SHOWN_MAX) {
@@ -100,6 +122,7 @@ impl Plan<'_> {
             let mut text = match self.steps[number].splits {
                 _ if is_map_only(step) => "no shuffle".to_owned(),
                 _ if step.has_stages() => "a query, whose plan decides on the stages".to_owned(),
+                Some(_) if unlisted > 0 => parts,
                 Some(splits) => format!("{}, {parts}", counted(splits.into(), "split")),
                 None => format!("what step {number} writes, {parts}"),
             };

@@ -114,6 +114,10 @@ pub async fn show(app: &App, client: &LeaderClient, id: JobId) -> Result<(), Fai
     }
     let names = format::names_in(client, std::slice::from_ref(&view)).await;
     let mut job = Job::new(&view, &names);
+    job.secrets = spec
+        .as_ref()
+        .map(vivat_shared::secrets::names)
+        .unwrap_or_default();
     job.failed_inputs = failed_inputs::list_if_quick(client, &view).await;
     job.failed_inputs.truncate(failed_inputs::NAMED_MAX);
     let mut text = facts(job.facts(), 10);

@@ -14,6 +14,7 @@ use crate::args::amounts::Reducers;
 use crate::args::each::EachArgs;
 use crate::args::job::{PlanArgs, ProgramArgs};
 use crate::args::settings::Param;
+use crate::draft::secrets::SecretSource;
 use crate::draft::{Draft, paths};
 
 /// Runs the command.
@@ -35,7 +36,13 @@ pub async fn each(app: &App, mut args: EachArgs, given: &FlagSources<'_>) -> Res
         inputs: args.inputs,
         more_inputs: Vec::new(),
     };
-    let mut draft = Draft::new(what, &args.job, given, &paths::current_dir()?)?;
+    let mut draft = Draft::new(
+        what,
+        &args.job,
+        given,
+        &paths::current_dir()?,
+        SecretSource::new(app),
+    )?;
     fit_to_cluster(app, &mut draft).await?;
     match args.detach {
         true => submit_as(app, draft, false, None).await,

@@ -204,6 +204,7 @@ fn start_worker(
     let slot_bytes = (memory_bytes / u64::from(slots)).max(SLOT_MEMORY_BYTES_MIN);
     config.slot_memory_bytes = usize::try_from(slot_bytes).unwrap_or(usize::MAX);
     config.commands = commands(directory)?;
+    config.secrets = draft.secrets.values.clone();
     // Environments outlive this cluster, or every job would install its packages again.
     let cache = std::env::var_os("XDG_CACHE_HOME")
         .map(PathBuf::from)

@@ -32,6 +32,36 @@ pub fn note_early(app: &App, draft: &mut Draft) {
     for remark in vivat_view::commands::likely_mistakes(&draft.details) {
         app.note_early(remark);
     }
+    if app.cluster.is_some()
+        && let Some(remark) = vivat_view::commands::plain_secrets(&draft.typed)
+    {
+        app.note_early(remark);
+    }
+    if let Some(remark) = readable_keys(draft) {
+        app.note_early(remark);
+    }
+}
+
+/// Returns a remark if commands can read the caller's keys for a store. The sandbox cannot close
+/// that one file: commands could then no longer list the directory.
+fn readable_keys(draft: &Draft) -> Option<String> {
+    if !draft
+        .steps
+        .iter()
+        .any(vivat_shared::commands::runs_commands)
+    {
+        return None;
+    }
+    let secrets = draft.secrets.values.all();
+    let file = secrets
+        .values()
+        .filter(|secret| !secret.urls.is_empty())
+        .map(|secret| format!("{}.toml", secret.name))
+        .find(|file| std::path::Path::new(file).is_file())?;
+    Some(format!(
+        "commands can read the keys in ./{file}: move it out of this directory, and give --secret \
+         its path"
+    ))
 }
 
 fn misleading_output(draft: &Draft) -> Option<MisleadingOutput> {

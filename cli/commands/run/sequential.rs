@@ -39,6 +39,7 @@ pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
             place.display
         )));
     }
+    vivat_exec::set_oracle_secrets(draft.secrets.variables()?);
     let steps = draft.steps.iter().enumerate();
     let steps = steps
         .filter(|(_, step)| is_whole(step))

@@ -29,6 +29,7 @@ use crate::commands::result::{parts, table_file};
 use crate::commands::run::run_draft;
 use crate::commands::run::submit;
 use crate::draft::piped::{self, Piped};
+use crate::draft::secrets::{NamedSecrets, SecretSource};
 use crate::draft::{Draft, local_output, paths};
 
 const PARQUET: &str = "parquet";
@@ -50,6 +51,8 @@ pub async fn sql(app: &App, args: &SqlArgs, given: &FlagSources<'_>) -> Result<(
             if session.has_one_place() {
                 return Err(Failure::usage("--output, --key and --detach need a query"));
             }
+            // The prompt looks at tables before it has drafted a job.
+            NamedSecrets::open(&args.job.secrets, SecretSource::new(app))?;
             return prompt::run(&mut session).await;
         }
         (None, _) => {
@@ -243,7 +246,13 @@ impl Session<'_> {
             inputs: query.inputs,
             more_inputs: Vec::new(),
         };
-        Draft::new(what, &job, self.given, &paths::current_dir()?)
+        Draft::new(
+            what,
+            &job,
+            self.given,
+            &paths::current_dir()?,
+            SecretSource::new(self.app),
+        )
     }
 }
 

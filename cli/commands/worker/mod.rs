@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use vivat_client::host::host_name;
+use vivat_files::secrets::Secrets;
 use vivat_identity::files::{self, IDENTITY_FILE};
 use vivat_identity::{Credential, Fingerprint};
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
@@ -26,6 +27,7 @@ use crate::access::joining::{Invitation, own_address, retry_for};
 use crate::app::App;
 use crate::args::amounts::{MEMORY_DEFAULT, Memory};
 use crate::args::process::WorkerArgs;
+use crate::args::secrets::SecretsArgs;
 use crate::process::control_socket::{self, Question};
 use crate::process::parent;
 use crate::process::signals::Interrupt;
@@ -250,6 +252,7 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
         config.labels.extend([label]);
     }
     set_networks(&mut config, args.url_networks, in_party);
+    set_credentials(&mut config, args.credentials)?;
     sandbox::set(&mut config, args.commands).await?;
     config.hours = args.hours;
     config.bandwidth_bytes_per_second = args.bandwidth.map(|bytes| bytes.0);
@@ -259,6 +262,17 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
     config.load_probability = args.load_probability;
     config.shutdown_grace = SHUTDOWN_GRACE;
     Ok(config)
+}
+
+fn set_credentials(config: &mut WorkerConfig, args: SecretsArgs) -> Result<(), Failure> {
+    config.own_credentials = args.own_credentials.unwrap_or_default();
+    if let Some(folder) = args.secrets {
+        config.secrets = Secrets::from_folder(&folder).map_err(|error| {
+            Failure::usage(format!("--secrets: {error}"))
+                .hint("name a directory that the worker's user can read, with a NAME.toml for each")
+        })?;
+    }
+    Ok(())
 }
 
 /// Sets the networks that URLs of jobs may lead to. Members of a party may not know one another, so

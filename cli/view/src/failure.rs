@@ -13,7 +13,7 @@ use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::features::LACKS_TABLES;
 use vivat_shared::ids::{DatasetId, JobId, WorkerId};
-use vivat_shared::job::SpecError;
+use vivat_shared::job::{SpecError, is_url};
 use vivat_shared::joining::JoinRefusal;
 use vivat_shared::shown::{shown, shown_lines, with_sources};
 use vivat_shared::view::JobView;
@@ -273,6 +273,9 @@ pub fn hint_of(cause: &FailureCause) -> String {
     }
     if matches!(cause, FailureCause::Refused { detail } if detail == LACKS_TABLES) {
         return "start a worker of the whole `vivat`, and retry the job".to_owned();
+    }
+    if matches!(cause, FailureCause::InputUnreadable { path, .. } if is_url(path)) {
+        return "check the URL, and the credentials for it".to_owned();
     }
     cause.hint().to_owned()
 }

@@ -62,6 +62,9 @@ pub struct Job<'a> {
     /// The first inputs that it has left out. Only workers have them, so the caller fetches them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failed_inputs: Vec<FailedInput>,
+    /// The names of its secrets. Only the specification has them, so the caller sets them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<String>,
     skipped: Vec<Skipped<'a>>,
     notify: Option<Notification<'a>>,
 }
@@ -210,6 +213,7 @@ impl<'a> Job<'a> {
             rounds: view.rounds.iter().map(Round::new).collect(),
             stages: stages::of_queries(view),
             failed_inputs: Vec::new(),
+            secrets: Vec::new(),
             skipped: skipped.collect(),
             notify,
         }
@@ -227,6 +231,7 @@ impl<'a> Job<'a> {
         let shared = job.shared_with.as_ref();
         lines.extend(shared.map(|it| ("shared", format!("with {it}"))));
         lines.extend(typed(job));
+        lines.push(("secrets", self.secrets.join(", ")));
         lines.push(("state", state(job)));
         if job.failure.is_none() {
             lines.push(("reason", job.reason.clone()));

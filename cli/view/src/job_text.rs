@@ -71,6 +71,11 @@ pub fn command_line(spec: &JobSpec, typed: &Submission) -> Option<String> {
                 continue;
             }
             ("speculation", _) => "off".to_owned(),
+            (_, Value::Array(values)) => {
+                let texts = values.iter().filter_map(Value::as_str);
+                words.extend(texts.map(|text| format!("--{key}={text}")));
+                continue;
+            }
             (_, Value::String(value)) => value,
             (_, value) => value.to_string(),
         };
@@ -118,12 +123,14 @@ fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
     let first = |name: &str| spec.steps.first()?.parameters.get(name).cloned();
     let switch = |name| first(name).map(|_| Value::Boolean(true));
     let limit = spec.steps.first().and_then(running_max);
+    let secrets = vivat_shared::secrets::names(spec);
     let others = [
         ("keep-going", switch(KEEP_GOING)),
         ("reuse", switch(REUSE)),
         ("keep-others", switch(KEEP_OTHERS)),
         ("needs", first(NEEDS).map(Value::String)),
         ("max-running", limit.map(|limit| number(limit.get().into()))),
+        ("secret", (!secrets.is_empty()).then(|| secrets.into())),
         ("output", output(spec).map(Value::String)),
         ("size-hint", spec.size_hint_bytes.map(number)),
         (
