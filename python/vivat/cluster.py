@@ -8,6 +8,7 @@ import re
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Callable, Union
@@ -16,14 +17,22 @@ from vivat.command import Changes, Command, cleaning_up, words_of, words_of_para
 from vivat.each_file import Files, run_each
 from vivat.errors import Conflict, NotFound, UsageError, VivatError, usage
 from vivat.flow import Flow
-from vivat.job import Job, has_failed_inputs
+from vivat.job import Job, copy_objects, has_failed_inputs
 from vivat.pieces import READING
 from vivat.plan import Plan
 from vivat.progress import Progress
 from vivat.queries import names_table
 from vivat.result import Result, format_in, writes_table, written_to
-from vivat.result_inputs import listed_inputs, place_of, queried, refuse_copies, refuse_lines
+from vivat.result_inputs import (
+    listed_inputs,
+    place_of,
+    queried,
+    refuse_copies,
+    refuse_lines,
+    with_access,
+)
 from vivat.saved import Saved, suffix_of
+from vivat.secret_names import merged, only_secrets, to_open
 from vivat.written import KINDS, Parquet, Table, input_of
 
 Name = Union[str, "os.PathLike[str]"]
@@ -82,7 +91,7 @@ class Cluster:
         variables: Mapping[str, str] | None = None,
         watch: Changes = lambda _: None,
     ) -> Result:
-        options = dict(options)
+        options = with_access(names, options)
         output, progress = options.pop("output", None), options.pop("progress", True)
         words = ["run", os.fspath(program), *words_of(options), *parameters]
         keep = None if output else TemporaryDirectory(prefix="vivat-result-")
@@ -100,23 +109,25 @@ class Cluster:
             is_table = True
         handle = Job(self._command, job["job_id"])
         if "://" in place:
-            result = Result(handle._parts, is_table, job)
+            result = Result(handle._source(place, options), is_table, job)
+            result._access = to_open(place, options)
         else:
             result = KINDS.get(wanted, Result)(written_to(Path(place)), is_table, job, keep)
         # Of a program's table, only the first part has the header.
         if output and not is_table:
             result.place = place if "://" in place else os.path.abspath(place)
         if has_failed_inputs(job):
-            result.failures = self._failures(handle, place)
+            result.failures = self._failures(handle, place, result._access)
         return result
 
-    def _failures(self, job: Job, place: str) -> list[dict[str, str]]:
+    def _failures(self, job: Job, place: str, access: Mapping[str, Any]) -> list[dict[str, str]]:
         if self.live_workers() is not None:
             return job.failures()
         # The job's own cluster has ended.
         manifest = f"{place.rstrip('/')}/_manifest.json"
         if "://" in place:
-            return list(json.loads(self._command.text("each", manifest, "--", "cat"))["failed"])
+            text = self._command.text("each", manifest, *words_of(access), "--", "cat")
+            return list(json.loads(text)["failed"])
         with suppress(NotADirectoryError):
             return list(json.loads(Path(manifest).read_bytes())["failed"])
         # The result is one file, so the warning has named them all.
@@ -132,9 +143,9 @@ class Cluster:
         **options: Any,
     ) -> Job:
         """Submits a job and returns it at once. The same `key` gives the same job."""
-        flags = words_of({"key": key, **options})
-        words = ["submit", os.fspath(program), *flags, *words_of_parameters(params or {})]
         names = _names(inputs)
+        flags = words_of({"key": key, **with_access(names, options)})
+        words = ["submit", os.fspath(program), *flags, *words_of_parameters(params or {})]
         refuse_copies(names)
         answer = self._command.json(*words, "--", *names)
         return Job(self._command, answer["job_id"])
@@ -143,8 +154,13 @@ class Cluster:
         """Runs a query, waits for it and returns its result, whose columns keep their types.
 
         An input in single quotes is a table. Each keyword names one more: an input, a flow, or a
-        data frame of pandas, Polars or Arrow. An interrupt cancels the query.
+        data frame of pandas, Polars or Arrow. `secret` names secrets, unless the query has such a
+        table. An interrupt cancels the query.
         """
+        options: dict[str, Any] = {"output_format": "parquet"}
+        is_name = isinstance(tables.get("secret"), (str, os.PathLike, list, tuple, set, type(None)))
+        if is_name and not names_table(query, "secret"):
+            options["secret"] = tables.pop("secret", None)
         if "output" in tables and not names_table(query, "output"):
             raise usage(
                 "output= names a table, and the query does not use it",
@@ -154,7 +170,7 @@ class Cluster:
             raise usage("the statement is not a query", "execute(statement) runs it")
         keep = TemporaryDirectory(prefix="vivat-result-")
         result = Path(keep.name, "result.parquet")
-        job = self._query(query, tables, {"output_format": "parquet", "output": str(result)}, True)
+        job = self._query(query, tables, {**options, "output": str(result)}, True)
         if not result.exists():
             raise UsageError("the statement is not a query", code="usage", exit=2)
         return Parquet(written_to(result), True, job, keep)
@@ -183,12 +199,15 @@ class Cluster:
             if is_only_new and not isinstance(table, (str, os.PathLike)):
                 raise usage(f"only_new takes files, and {name} is none", "name a folder or pattern")
         options = {"output": place, "parts_format": suffix[1:], **options}
+        options = merged(_secrets_of(tables or {}), options)
         job = self._query(query, tables or {}, options, progress)
         if not isinstance(job, dict):
             raise usage("the statement is not a query")
         if format == "delta" or options.get("partition_by"):
-            return Table(self, place, job)
-        return Saved(self, place, suffix, Result(written_to(Path(place)), True, job))
+            return Table(self, place, job, options)
+        saved = Saved(self, place, suffix, Result(written_to(Path(place)), True, job))
+        saved._access = to_open(place, options)
+        return saved
 
     def execute(
         self,
@@ -212,7 +231,8 @@ class Cluster:
         self, query: str, tables: Mapping[str, Any], options: Mapping[str, Any], progress: bool
     ) -> Any:
         """Runs `vivat sql` with these tables and flags, and returns its answer."""
-        output = options.get("output")
+        output, named = options.get("output"), only_secrets(options)
+        options = merged(_secrets_of(tables), options)
         kept = output if "parts_format" in options else None
 
         def run(places: Mapping[str, str]) -> Any:
@@ -226,7 +246,8 @@ class Cluster:
             folder, places = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-")), {}
             for number, (name, table) in enumerate(tables.items()):
                 if isinstance(table, Flow):
-                    table = self._saved(table, f"{folder}/{number}", stack, kept)
+                    flow = replace(table, _options=merged(table._options, named))
+                    table = self._saved(flow, f"{folder}/{number}", stack, kept)
                 places[name] = input_of(table, Path(folder, f"{number}.parquet"))
             return queried(places, folder, run, options.get("parts_format") == "delta")
 
@@ -325,7 +346,7 @@ class Cluster:
         names = _names(inputs)
         if not names:
             raise UsageError("no input is named", code="usage", exit=2)
-        return Flow(self, tuple(names), {**options, "python": python}, plan)
+        return Flow(self, tuple(names), {**with_access(names, options), "python": python}, plan)
 
     def table_format(self, name: str) -> str:
         """Detects the format of a local table. Remote tables are assumed to be CSV."""
@@ -404,12 +425,12 @@ class Cluster:
         command = self._command
         return Result(lambda: command.stream("data", "cat", name), table)
 
-    def fetch(self, place: str, folder: Name) -> None:
+    def fetch(self, place: str, folder: Name, *, secret: Name | Sequence[Name] = ()) -> None:
         """Copies the files of `vivat://NAME`, or of a prefix of a store, to a new directory."""
         if place.startswith("vivat://"):
             self._command.json("data", "get", place.removeprefix("vivat://"), os.fspath(folder))
         else:
-            self._command.json("each", place, f"--output={folder}", "--stdout={name}", "--", "cat")
+            copy_objects(self._command, place, os.fspath(folder), {"secret": secret})
 
     def datasets(self) -> list[dict[str, Any]]:
         """Returns descriptions of the datasets."""
@@ -432,6 +453,11 @@ class Cluster:
             return None
         gone = ("lost", "stopped")
         return [worker for worker in workers if worker["state"] not in gone]
+
+
+def _secrets_of(tables: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the option with the secrets that open the results among a query's tables."""
+    return only_secrets(*(table._access for table in tables.values() if isinstance(table, Result)))
 
 
 def _format(program: Path) -> str | None:

@@ -21,6 +21,7 @@ from vivat import joining, pieces, sinks
 from vivat.errors import usage
 from vivat.plan import Carrying, Plan
 from vivat.result_inputs import is_empty
+from vivat.secret_names import merged, only_secrets
 
 if TYPE_CHECKING:
     from vivat.flow import Flow
@@ -54,6 +55,7 @@ def combined(sides: Sequence[Flow[Any]], join: Join | None = None) -> Flow[Any]:
         for name, value in _without(side._options, _OF_INPUT).items()
         if value is not None
     }
+    options.update(only_secrets(*(side._options for side in sides)))
     if join is None:
         # A union that grows in a loop would otherwise copy its first records again and again.
         sides = [inner for side in sides for inner in _united(side)]
@@ -75,7 +77,7 @@ def continued(source: Flow[Any], rest: Flow[Any]) -> Flow[Any]:
         source = source._with(operation)
     plan = replace(source._plan, steps=(*source._plan.steps, *rest._plan.steps))
     own = {name: value for name, value in source._options.items() if value is not None}
-    options = {**_without(rest._options, _OF_INPUT), **own}
+    options = merged(_without(rest._options, _OF_INPUT), own)
     return replace(source, _plan=plan, _needs=needs, _options=options)
 
 
@@ -91,7 +93,7 @@ class Staging:
 
     def resolved(self, flow: Flow[Any], writes_files: bool = False) -> Flow[Any]:
         """Returns a flow with one source that gives the same records. It has all options."""
-        flow = replace(flow, _options={**flow._options, **self.options})
+        flow = replace(flow, _options=merged(flow._options, self.options))
         if not flow._sides:
             return _without_empty_inputs(flow)
         if flow._options.get("reuse"):

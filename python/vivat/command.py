@@ -22,6 +22,7 @@ from typing import IO, Any, Callable
 from vivat.echo import Echo
 from vivat.errors import InputsFailed, NotFound, Remark, UsageError, VivatError, error_of, usage
 from vivat.record_remarks import warn_of_records
+from vivat.secret_names import secrets_in
 
 # How long a command may clean up after an interrupt.
 _CLEANING_SECONDS = 10
@@ -229,6 +230,8 @@ def words_of(options: Mapping[str, Any]) -> list[str]:
         flag = "--" + name.replace("_", "-")
         if name == "speculation" and isinstance(value, bool):
             value = "on" if value else "off"
+        elif name == "secret":
+            value = secrets_in(options)
         if value is None or value is False:
             continue
         if value is True:

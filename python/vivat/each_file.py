@@ -21,7 +21,7 @@ class Files(Result):
     def __init__(self, place: str, run: Result):
         super().__init__(_no_lines, job=run.job)
         self.place = place if "://" in place else str(Path(place).absolute())
-        self.failures = run.failures
+        self.failures, self._access = run.failures, run._access
 
     def __repr__(self) -> str:
         return f"<vivat.Result: files in {self.place}; see paths(), failures>"

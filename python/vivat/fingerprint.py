@@ -24,18 +24,22 @@ _NOTES = {"__file__", "__firstlineno__", "__static_attributes__", "_cloudpickle_
 
 
 def fingerprint(
-    plan: Plan, inputs: Iterable[str], options: Mapping[str, Any], python: str | None
+    plan: Plan,
+    inputs: Iterable[str],
+    options: Mapping[str, Any],
+    python: str | None,
+    withheld: Mapping[str, str] | None = None,
 ) -> str:
     """Returns a hash that is the same for equal functions, inputs and options.
 
     It also covers the user's modules, and the values of global variables that functions read.
     """
     out = io.BytesIO()
-    pickler = _Stable(out)
+    pickler = _Stable(out, withheld=withheld)
     pickler.dump(plan)
     files, state = own_parts(pickler)
     settings = {name: _words(value) for name, value in options.items() if value is not None}
-    rest = _Stable(out)
+    rest = _Stable(out, withheld=withheld)
     rest.dump((sorted(files.items()), sorted(state.items())))
     rest.dump(([_place(name) for name in inputs], sorted(settings.items()), python))
     return hashlib.sha256(out.getvalue()).hexdigest()

@@ -30,6 +30,8 @@ from vivat.randomness import Capture
 from vivat.result_inputs import refuse_copies
 from vivat.saved import Saved, suffix_of
 from vivat.schemas import has_schema
+from vivat.secret_names import merged, only_secrets
+from vivat.secret_values import own_values
 from vivat.taking import taken
 from vivat.uniting import confirmed, unite
 from vivat.written import Table
@@ -228,7 +230,7 @@ class Flow(Generic[T]):
         if format == "delta" or partition_by or append:
             table = {"partition_by": partition_by, "append": append}
             return self._save_table(output, format, columns, table, options)
-        output, given = os.fspath(output), {**self._options, **options}
+        output, given = os.fspath(output), merged(self._options, options)
         suffix = suffix_of(output, format)
         is_per_file = self._plan.source in ("table", "blobs") or any(
             map(given.get, ("reuse", "keep_going"))
@@ -256,11 +258,11 @@ class Flow(Generic[T]):
         options: Mapping[str, Any],
     ) -> Result:
         """Saves the records as Parquet, from which a query makes the table."""
-        options = {**self._options, **options}
+        options = merged(self._options, options)
         if options.get("reuse"):
             raise usage("reuse=True needs a file for each input, and this table has others")
         table = {**table, "overwrite": options.pop("overwrite", False)}
-        table = {**table, "max_running": options.get("max_running")}
+        table = {**table, "max_running": options.get("max_running"), **only_secrets(options)}
         with cleaning_up(), ExitStack() as stack:
             folder = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-"))
             flow = replace(self, _options=options)
@@ -269,7 +271,7 @@ class Flow(Generic[T]):
             if has_schema(rows.job) or self._has_rows(rows):
                 result = self._cluster.write_sql("select * from saved", output, format, **table)
             elif table["append"]:
-                result = Table(self._cluster, os.fspath(output), rows.job)
+                result = Table(self._cluster, os.fspath(output), rows.job, options)
             else:
                 raise usage("there are no records", "only append=True can do without their columns")
         result.failures = rows.failures
@@ -292,7 +294,7 @@ class Flow(Generic[T]):
         """
         fingerprint = None if key is None else _fingerprint(self, options)
         # The cluster would report a known key only after the sides or pieces were made again.
-        has_earlier_jobs = self._sides or {**self._options, **options}.get("divide")
+        has_earlier_jobs = self._sides or merged(self._options, options).get("divide")
         if key is not None and has_earlier_jobs and (own := self._cluster._own_job(key)):
             return _if_same(own, key, fingerprint)
         try:
@@ -313,7 +315,7 @@ class Flow(Generic[T]):
         return _if_same(self._cluster.job(known[0]), key, fingerprint)
 
     def _job(self, sink: sinks.Sink, options: Mapping[str, Any]) -> JobFile:
-        plan, options = replace(self._plan, sink=sink), {**self._options, **options}
+        plan, options = replace(self._plan, sink=sink), merged(self._options, options)
         if plan.source == "lines" and options.get("format") == "whole-file":
             plan = replace(plan, source="texts")
         elif plan.source in ("blobs", "paths", "items") and options.keys() & {"format", "encoding"}:
@@ -444,12 +446,15 @@ def _fingerprint(flow: Flow[Any], options: Mapping[str, Any]) -> str:
 
     if flow._sides:
         sides = [_fingerprint(side, options) for side in flow._sides]
-        return fingerprint(flow._plan, (), {"sides": sides, "join": digest(flow._join)}, None)
+        withheld = own_values(merged(flow._options, options))
+        return fingerprint(
+            flow._plan, (), {"sides": sides, "join": digest(flow._join)}, None, withheld
+        )
     job = flow._job(sinks.Everything(), options)
     data = [hashlib.sha256(it).hexdigest() for it in job.data.values()]
     options = {**job.options, "data": data or None}
     python = options.pop("python", None)
-    return fingerprint(job.plan, job.inputs, options, python)
+    return fingerprint(job.plan, job.inputs, options, python, job.withheld)
 
 
 def _called(function: T) -> T:

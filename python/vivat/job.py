@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from vivat.command import Command, words_of
 from vivat.errors import Conflict
 from vivat.progress import Progress
-from vivat.result import Result, format_in, writes_table
+from vivat.result import Result, Source, format_in, writes_table, written_to
+from vivat.secret_names import to_open
 
 # The parameter that holds the job's fingerprint, for comparison with later submissions. Workers of
 # every release accept it, because it only sets an environment variable.
@@ -19,6 +23,12 @@ FINGERPRINT = "env.VIVAT_FINGERPRINT"
 def has_failed_inputs(job: Mapping[str, Any]) -> bool:
     """Returns true if a job has left out inputs."""
     return bool((job.get("input_counts") or {}).get("failed"))
+
+
+def copy_objects(command: Command, place: str, folder: str, access: Mapping[str, Any]) -> None:
+    """Copies the files below a prefix of a store with a job, because workers have the keys."""
+    words = words_of({"output": folder, "stdout": "{name}", **access})
+    command.json("each", place, *words, "--", "cat")
 
 
 class Job:
@@ -59,7 +69,8 @@ class Job:
     def result(self, timeout: float | None = None) -> Result:
         """Waits for the job and returns its output."""
         job = self.wait(timeout).describe()
-        result = Result(self._parts, writes_table(job, self._format), job)
+        source = self._source(job["output"], {"secret": job.get("secrets")})
+        result = Result(source, writes_table(job, self._format), job)
         if has_failed_inputs(job):
             result.failures = self.failures()
         return result
@@ -94,6 +105,17 @@ class Job:
     def logs(self, task: str | None = None) -> str:
         """Returns the standard error of all tasks, or of one `task` such as `map-3`."""
         return self._command.text("job", "logs", self.id, *words_of({"task": task}))
+
+    def _source(self, place: str, options: Mapping[str, Any]) -> Source:
+        access = to_open(place, options)
+        return partial(self._copied_parts, place, access) if access else self._parts
+
+    @contextmanager
+    def _copied_parts(self, place: str, access: Mapping[str, Any]) -> Iterator[Iterable[bytes]]:
+        with TemporaryDirectory(prefix="vivat-result-") as spare:
+            copy_objects(self._command, f"{place.rstrip('/')}/part-*", f"{spare}/result", access)
+            with written_to(Path(spare, "result"))() as parts:
+                yield parts
 
     @contextmanager
     def _parts(self) -> Iterator[Iterable[bytes]]:

@@ -28,6 +28,7 @@ from vivat.job import FINGERPRINT
 from vivat.naming import default_name
 from vivat.plan import Plan
 from vivat.randomness import Capture
+from vivat.secret_values import check_contents, own_values
 
 if TYPE_CHECKING:
     from vivat.cluster import Cluster
@@ -82,6 +83,11 @@ class JobFile:
     def workers(self) -> list[dict[str, Any]] | None:
         """The live workers, or `None` without a cluster."""
         return self.cluster.live_workers()
+
+    @cached_property
+    def withheld(self) -> dict[str, str] | None:
+        """The script's values of the job's secrets, or `None` if the job names none."""
+        return own_values(self.options)
 
     def usable_slots(self) -> int:
         """Returns how many tasks of this job can run at once."""
@@ -138,7 +144,11 @@ class JobFile:
             shared.mkdir()
         parameters = self._parameters(fingerprint)
         settings = self._task_settings(key, shared, is_near, parameters.get("network") == "true")
-        packed = pack(self.plan, self.capture, settings, parameters["env.PYTHONHASHSEED"])
+        packed = pack(
+            self.plan, self.capture, settings, parameters["env.PYTHONHASHSEED"], self.withheld
+        )
+        if self.withheld is not None:
+            check_contents([*user_contents(packed), *self.data.values()], self.withheld)
         files = [shared / "job.zip"]
         files[0].touch(0o600 if shared == directory else 0o644)
         files[0].write_bytes(packed)
@@ -271,7 +281,8 @@ class JobFile:
         if segment == len(plan.steps) and isinstance(plan.sink, sinks.File):
             # New items of another type do not change the results of the others.
             known = replace(plan, item_types=tuple(filter(_is_own_type, plan.item_types)))
-            return {**own, "suffix": plan.sink.suffix, "version": fingerprint(known, (), {}, None)}
+            version = fingerprint(known, (), {}, None, self.withheld)
+            return {**own, "suffix": plan.sink.suffix, "version": version}
         return {**own, "task.results": "parts"}
 
 

@@ -35,6 +35,7 @@ from vivat.module_state import Variable, variables
 from vivat.pickling import Pickler, refusal
 from vivat.plan import Plan
 from vivat.randomness import Capture
+from vivat.secret_values import masked
 
 _MAIN = """\
 import sys
@@ -63,10 +64,11 @@ def pack(
     capture: Capture | None = None,
     settings: Mapping[str, Any] | None = None,
     hash_seed: str = "0",
+    withheld: Mapping[str, str] | None = None,
 ) -> bytes:
     """Returns the file: a zip archive with a main program. `settings` are for that program."""
     out, capture = io.BytesIO(), capture or Capture()
-    pickler = Pickler(out, capture)
+    pickler = Pickler(out, capture, withheld)
     try:
         pickler.dump(plan)
     except Exception as error:
@@ -74,8 +76,12 @@ def pack(
     if pickler.sources or pickler.definitions:
         # Both are known only after all functions were seen.
         out = io.BytesIO()
-        plan = replace(plan, sources=pickler.sources, definitions=pickler.definitions)
-        Pickler(out, capture).dump(plan)
+        sources = {
+            name: [masked(line, withheld or {}) for line in lines]
+            for name, lines in pickler.sources.items()
+        }
+        plan = replace(plan, sources=sources, definitions=pickler.definitions)
+        Pickler(out, capture, withheld).dump(plan)
     own, attempts = _own_parts(pickler, capture)
     texts = _texts(own)
     warn_of_edits(texts)
@@ -163,10 +169,12 @@ def _own_parts(
         own, has_more = dict(_own_modules(modules)), False
         for variable in variables(_texts(own), words):
             key = variable.module, variable.name
-            if key in attempts:
+            # A task computes such a variable itself, from the secret.
+            is_withheld = not variable.environment.isdisjoint(pickler.withheld or ())
+            if key in attempts or is_withheld:
                 continue
             out = _Bounded()
-            inner = Pickler(out, capture)
+            inner = Pickler(out, capture, pickler.withheld)
             try:
                 inner.dump(variable.value)
                 has_more |= bool(inner.words - words) or any(map(is_own, inner.modules - modules))

@@ -11,9 +11,10 @@ import inspect
 import io
 import linecache
 import marshal
+import os
 import pickle
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from functools import lru_cache, singledispatch
 from types import CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any
@@ -30,10 +31,16 @@ from vivat.plan import Carrying
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     """Records the modules that functions need, and the source of the pickled functions.
 
-    With a `capture`, tasks seed the pickled generators anew for each input.
+    With a `capture`, tasks seed the pickled generators anew for each input. `withheld` has this
+    script's values of the job's secrets, and is `None` if the job names none.
     """
 
-    def __init__(self, out: io.BytesIO, capture: randomness.Capture | None = None):
+    def __init__(
+        self,
+        out: io.BytesIO,
+        capture: randomness.Capture | None = None,
+        withheld: Mapping[str, str] | None = None,
+    ):
         super().__init__(out, protocol=pickle.DEFAULT_PROTOCOL)
         self.modules: set[str] = set()
         self.sources: dict[str, list[str]] = {}
@@ -46,9 +53,13 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         # Whether `hash` itself is among the values, as in `key_by(hash)`.
         self.has_hash = False
         self._capture = capture
+        self.withheld = withheld
 
     def reducer_override(self, thing: Any) -> Any:
         self.has_hash |= thing is hash
+        if thing is os.environ and self.withheld is not None:
+            # After `from os import environ`, a copy would hide the task's variables.
+            return getattr, (os, "environ")
         if isinstance(thing, CodeType):
             self.note_imports(thing)
             # cloudpickle would forget the name of the file, which tracebacks need.

@@ -24,7 +24,7 @@ READING = (
 )
 # The other options that the first job takes.
 _SHARED = (
-    *("python", "requirements", "keep_going"),
+    *("python", "requirements", "keep_going", "secret"),
     *("max_attempts", "max_running", "priority", "progress"),
 )
 

@@ -52,6 +52,8 @@ class Result:
         self.job: Mapping[str, Any] = job or {}
         # The inputs that `keep_going` has left out, each with `input`, `cause` and `log`.
         self.failures: list[dict[str, Any]] = []
+        # The options that a job needs to read `place`: the secrets of the job that wrote it.
+        self._access: Mapping[str, Any] = {}
         # The directory of the parts is deleted together with this object.
         self._keep = keep
 

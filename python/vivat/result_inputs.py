@@ -17,6 +17,7 @@ from vivat.outputs import files_of
 from vivat.result import Result
 from vivat.saved import Saved
 from vivat.schemas import has_schema
+from vivat.secret_names import merged, only_secrets
 from vivat.texts import csv_lines
 
 _UNKNOWN_COLUMN = re.compile(r"there is no column `(?:\w+\.)?([^`]+)`")
@@ -47,6 +48,12 @@ def place_of(result: Result) -> Place:
             file.writelines(result._bytes())
     place.result = result
     return place
+
+
+def with_access(names: Iterable[str], options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the options with the secrets that open the results among these inputs."""
+    needed = (name.result._access for name in names if isinstance(name, Place))
+    return merged(only_secrets(*needed), options)
 
 
 def listed_inputs(result: Result) -> list[str]:

@@ -71,14 +71,14 @@ class Saved(Result):
         super().__init__(lambda: nullcontext(self._lines()), self.format != "txt", run.job)
         self._cluster, self._suffix = cluster, suffix
         self.place = place if "://" in place else str(Path(place).absolute())
-        self.failures = run.failures
+        self.failures, self._access = run.failures, run._access
 
     def _files(self) -> Iterator[bytes]:
         with TemporaryDirectory(prefix="vivat-result-") as spare:
             folder = self.place.removeprefix("file://")
             if "://" in folder:
                 folder = f"{spare}/result"
-                self._cluster.fetch(self.place, folder)
+                self._cluster.fetch(self.place, folder, **self._access)
             files = files_of(Path(folder), f"**/*{self._suffix}")
             files.sort(key=lambda path: self._ranks.get(without_version(path.name), 0))
             for path in files:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from vivat.result import Result
 
 # What the second job must share with the first to run at all.
-_KEPT_OPTIONS = ("python", "requirements", "max_running", "priority", "progress")
+_KEPT_OPTIONS = ("python", "requirements", "max_running", "priority", "progress", "secret")
 
 
 def confirmed(first: Result, run_again: Callable[[], Result]) -> Result:

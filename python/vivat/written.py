@@ -15,6 +15,7 @@ from vivat.frames import has_labels
 from vivat.result import Result
 from vivat.result_inputs import lacks_header, place_of
 from vivat.saved import Saved
+from vivat.secret_names import to_open
 
 if TYPE_CHECKING:
     import pandas
@@ -97,11 +98,14 @@ class Parquet(Result):
 class Table(Parquet):
     """A Delta table, or a result in partitions. A query reads all of it, as it is now."""
 
-    def __init__(self, cluster: Cluster, place: str, job: Mapping[str, Any]):
+    def __init__(
+        self, cluster: Cluster, place: str, job: Mapping[str, Any], options: Mapping[str, Any]
+    ):
         self.place = place if "://" in place else str(Path(place).absolute())
         super().__init__(
             lambda: nullcontext(cluster.sql("select * from saved", saved=self)._bytes()), True, job
         )
+        self._access = to_open(place, options)
 
 
 def input_of(table: Any, spare: Path) -> str:

@@ -1,0 +1,42 @@
+"""Passes `secret=` on to all jobs that need it. Secrets add up, where other options override."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from typing import Any
+
+from vivat.errors import usage
+
+
+def secrets_in(options: Mapping[str, Any]) -> list[str]:
+    """Returns the secrets that some options name."""
+    given = options.get("secret")
+    if given is None:
+        return []
+    names = given if isinstance(given, (list, tuple, set, frozenset)) else [given]
+    # A value must get neither into this message, nor into the arguments of a process.
+    if not all(map(_is_name, names)):
+        raise usage("secret takes a name or a list of names, and no values", 'like secret="TOKEN"')
+    return sorted(map(os.fspath, names))
+
+
+def _is_name(name: Any) -> bool:
+    return isinstance(name, (str, os.PathLike)) and ("=" not in str(name) or os.path.isfile(name))
+
+
+def only_secrets(*options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the option that names the secrets of all these options, if there are any."""
+    names = sorted({name for one in options for name in secrets_in(one)})
+    return {"secret": names} if names else {}
+
+
+def merged(earlier: Mapping[str, Any], later: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the later options over the earlier ones, with the secrets of both."""
+    return {**earlier, **later, **only_secrets(earlier, later)}
+
+
+def to_open(place: str, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the options with which a later job can read what a job has written."""
+    is_in_store = "://" in place and not place.startswith(("vivat://", "file://"))
+    return only_secrets(options) if is_in_store else {}
