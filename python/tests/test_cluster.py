@@ -226,10 +226,3 @@ def test_result_in_another_format_has_the_same_rows(tmp_path: Path) -> None:
     for result in (lines, packed):
         assert result.pandas().to_dict("records") == rows
         assert result.polars().to_dicts() == result.arrow().to_pylist() == rows
-
-
-def test_job_is_named_after_its_functions_unless_it_has_a_name(cluster: vivat.Cluster) -> None:
-    flow = cluster.items(["a b"]).flat_map(str.split).filter(None).map(lambda word: word)
-    name = flow.submit().wait().describe()["name"]
-    assert name.startswith("python") and ": split, lambda:" in name
-    assert flow.submit(name="words").wait().describe()["name"] == "words"

@@ -25,7 +25,6 @@ from vivat import shuffles, side_files, sinks
 from vivat.command import cleaning_up, this_host, word_of
 from vivat.errors import usage
 from vivat.job import FINGERPRINT
-from vivat.naming import default_name
 from vivat.plan import Plan
 from vivat.randomness import Capture
 from vivat.secret_values import check_contents, own_values
@@ -159,10 +158,7 @@ class JobFile:
             requirements.pack(self.options["requirements"], files[-1])
             parameters.setdefault("setup", json.dumps([python, files[-1].name]))
             parameters["env.VIVAT_REQUIREMENTS"] = "1"
-        text = [
-            f"name = {_toml(default_name(self.plan))}",
-            f"input = {_toml(self._inputs(shared))}",
-        ]
+        text = ['name = "python"', f"input = {_toml(self._inputs(shared))}"]
         text += [*self._settings(workers is None), "[side-files]"]
         text += [f"{_toml(file.name)} = {_toml(str(file))}" for file in files]
         joins_files = not any(map(_OF_FILE.search, user_contents(packed)))
