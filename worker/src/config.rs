@@ -6,15 +6,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use vivat_engine::SegmentCompression;
+use vivat_exec::PARTS_FOR_SECRETS;
 use vivat_files::rules::Rules;
+use vivat_files::secret_paths::SecretPaths;
+use vivat_files::secrets::{OwnCredentials, Secrets};
 use vivat_ground::{Environment, Listener};
 use vivat_programs::ProgramEntry;
-use vivat_shared::commands::CommandRules;
+use vivat_shared::commands::{
+    COMMAND_PROGRAM, CommandRules, EACH_PROGRAM, MISSING_SEPARATOR, SANDBOX_MISSING_LABEL,
+    SandboxMode,
+};
 use vivat_shared::files::OpenFiles;
 use vivat_shared::networks::Networks;
 use vivat_shared::resources::{CORES, Device, Gpu, MEMORY, Resources};
 
 use crate::hours::Hours;
+use crate::start_error::StartError;
 use crate::system::memory_bytes;
 
 /// Default memory of one slot, in bytes: 256 MiB.
@@ -97,6 +104,10 @@ pub struct WorkerConfig {
     /// Networks that URLs of jobs may lead to. Addresses where cloud machines get their credentials
     /// are always closed.
     pub networks: Networks,
+    /// The secrets that jobs may name.
+    pub secrets: Secrets,
+    /// Whether jobs may use the worker's own credentials for object stores.
+    pub own_credentials: OwnCredentials,
     /// For fault tests: kills the process after this many attempts.
     pub fail_after: Option<u32>,
     /// Imitates a busy machine. With this probability (0 to 1) an attempt starts three seconds
@@ -155,7 +166,58 @@ impl WorkerConfig {
             command_memory_bytes(self.slots),
         );
         rules.environments.clone_from(&self.environments);
+        rules.secret_paths = SecretPaths::new(self.secrets.folder(), self.own_credentials);
         rules
+    }
+
+    /// Returns an error if commands could read what the worker must keep from jobs.
+    pub(crate) fn check_secrets(&self) -> Result<(), StartError> {
+        let setting = match (self.secrets.folder(), self.own_credentials) {
+            (Some(_), _) => "--secrets",
+            (None, OwnCredentials::Keep) => "--own-credentials keep",
+            (None, OwnCredentials::Share) => return Ok(()),
+        };
+        let folder = self
+            .secrets
+            .folder()
+            .and_then(|folder| folder.canonicalize().ok());
+        let problem = if let Some(reason) = self.why_unconfined() {
+            format!(
+                "commands of jobs could read the credentials, because {reason}. Confine them \
+                 (docs/sandbox.md), or give --programs without exec and each"
+            )
+        } else if folder
+            .zip(self.dir.canonicalize().ok())
+            .is_some_and(|(folder, dir)| dir.starts_with(folder))
+        {
+            "it contains the worker's directory: give secrets a folder of their own".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(StartError::Setting { setting, problem })
+    }
+
+    /// Returns `None` if the worker runs no commands, or if its sandbox keeps them from secrets.
+    fn why_unconfined(&self) -> Option<String> {
+        let runs_commands = self.programs.is_empty()
+            || self
+                .programs
+                .iter()
+                .any(|name| name == COMMAND_PROGRAM || name == EACH_PROGRAM);
+        match self.commands.sandbox {
+            SandboxMode::Off if runs_commands => Some("--sandbox is off".to_owned()),
+            SandboxMode::BestEffort if runs_commands => self
+                .labels
+                .get(SANDBOX_MISSING_LABEL)?
+                .split(MISSING_SEPARATOR)
+                .find(|missing| {
+                    PARTS_FOR_SECRETS
+                        .iter()
+                        .any(|part| missing.starts_with(part.word()))
+                })
+                .map(|missing| format!("the sandbox lacks {missing}")),
+            SandboxMode::Off | SandboxMode::BestEffort | SandboxMode::Require => None,
+        }
     }
 
     /// Returns the defaults: one slot, any free port on loopback.
@@ -186,6 +248,8 @@ impl WorkerConfig {
             environments: None,
             files: OpenFiles::all(),
             networks: Networks::default(),
+            secrets: Secrets::default(),
+            own_credentials: OwnCredentials::default(),
             fail_after: None,
             load_probability: 0.0,
             hours: None,
@@ -209,6 +273,30 @@ pub fn command_memory_bytes(commands: u32) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn credentials_need_a_sandbox_only_where_commands_run() {
+        let no_files = "user (why); files (the kernel has no Landlock)";
+        for (sandbox, missing, program, starts) in [
+            (SandboxMode::BestEffort, no_files, "each", false),
+            (SandboxMode::BestEffort, no_files, "sql", true),
+            (SandboxMode::BestEffort, "signals (why)", "exec", true),
+            (SandboxMode::Require, no_files, "exec", true),
+            (SandboxMode::Off, "", "exec", false),
+        ] {
+            let mut config = WorkerConfig::new("worker".into(), Vec::new());
+            config.commands.sandbox = sandbox;
+            config.programs = vec![program.to_owned()];
+            config.labels = [(SANDBOX_MISSING_LABEL.to_owned(), missing.to_owned())].into();
+            config.check_secrets().unwrap();
+            config.own_credentials = OwnCredentials::Keep;
+            assert_eq!(
+                config.check_secrets().is_ok(),
+                starts,
+                "{sandbox} {program}"
+            );
+        }
+    }
 
     #[test]
     fn commands_have_a_share_of_the_memory_and_no_more() {

@@ -115,6 +115,8 @@ impl Worker {
             cells,
             programs: Programs::new(config.catalogue, config.has_tables),
             networks: config.networks,
+            secrets: config.secrets,
+            own_credentials: config.own_credentials,
             fail_after: config.fail_after,
             load: Load::new(config.load_probability),
         }));
@@ -305,6 +307,7 @@ fn introduction(
 /// Checks the settings and takes the owner's limits from them.
 fn limits(config: &mut WorkerConfig) -> Result<crate::limits::Limits, StartError> {
     check(config)?;
+    config.check_secrets()?;
     Ok(crate::limits::from_config(config))
 }
 

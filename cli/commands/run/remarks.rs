@@ -37,12 +37,12 @@ pub fn note_early(app: &App, draft: &mut Draft) {
     {
         app.note_early(remark);
     }
-    if let Some(remark) = readable_keys(draft) {
-        app.note_early(remark);
+    if let Some(file) = readable_keys(draft) {
+        app.note_early(vivat_view::commands::readable_secret(&file));
     }
 }
 
-/// Returns a remark if commands can read the caller's keys for a store. The sandbox cannot close
+/// Returns a file in which commands can read the caller's store keys. The sandbox cannot close
 /// that one file: commands could then no longer list the directory.
 fn readable_keys(draft: &Draft) -> Option<String> {
     if !draft
@@ -53,15 +53,11 @@ fn readable_keys(draft: &Draft) -> Option<String> {
         return None;
     }
     let secrets = draft.secrets.values.all();
-    let file = secrets
+    secrets
         .values()
         .filter(|secret| !secret.urls.is_empty())
         .map(|secret| format!("{}.toml", secret.name))
-        .find(|file| std::path::Path::new(file).is_file())?;
-    Some(format!(
-        "commands can read the keys in ./{file}: move it out of this directory, and give --secret \
-         its path"
-    ))
+        .find(|file| Path::new(file).is_file())
 }
 
 fn misleading_output(draft: &Draft) -> Option<MisleadingOutput> {

@@ -82,6 +82,16 @@ pub fn plain_secrets(typed: &Submission) -> Option<Remark> {
     Some(Remark::new("plain-secret", text))
 }
 
+/// Returns the remark on a secret's file in the current directory.
+#[must_use]
+pub fn readable_secret(file: &str) -> Remark {
+    let text = format!(
+        "commands can read the keys in ./{file}: move it out of this directory, and give --secret \
+         its path"
+    );
+    Remark::new("readable-secret", text)
+}
+
 pub(crate) fn foreign_placeholder(
     ForeignPlaceholder { typed, advice }: ForeignPlaceholder,
 ) -> Remark {

@@ -4,8 +4,10 @@
 //! Everything else that a program can learn about its task is the same for every attempt. The
 //! attempt is not, so nothing in this module may influence the output.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use vivat_shared::commands::{CommandRules, DEFAULT_RULES};
 use vivat_shared::ids::AttemptId;
@@ -44,6 +46,28 @@ pub trait Host: Debug {
     /// Returns where environments for commands are kept, if any may be built.
     fn environments(&self) -> Option<&Path> {
         None
+    }
+
+    /// Returns the variables that the job's secrets have now. Internal to Vivat.
+    ///
+    /// # Errors
+    ///
+    /// A secret is gone, or two of them disagree.
+    #[doc(hidden)]
+    fn secret_variables(&self) -> Result<BTreeMap<String, String>, String> {
+        Ok(BTreeMap::new())
+    }
+
+    /// Returns what logs must not show of the variables that were given out. Internal to Vivat.
+    #[doc(hidden)]
+    fn masked_texts(&self) -> Arc<[String]> {
+        Arc::default()
+    }
+
+    /// Returns the real paths of the credentials that no command may read. Internal to Vivat.
+    #[doc(hidden)]
+    fn secret_paths(&self) -> Vec<PathBuf> {
+        Vec::new()
     }
 }
 

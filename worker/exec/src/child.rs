@@ -20,6 +20,7 @@ use rustix::io::{Errno, ioctl_fionbio, read, write};
 use vivat_engine::disk;
 use vivat_mapreduce::{Attempt, CounterSet, ProgramError};
 
+use super::environment;
 use super::lines::{LINE_BYTES_MAX, LineError, Lines};
 use super::sandbox::Sandbox;
 use super::script;
@@ -134,8 +135,7 @@ impl<'t> Child<'t> {
         let sandbox = start.directory.sandbox();
         let request = SupervisorRequest::Supervise(CommandSpec {
             words: words(&start)?,
-            environment: start
-                .environment
+            environment: environment::with_secrets(start.environment, role, start.attempt.host)?
                 .into_iter()
                 .map(|(name, value)| (name.into_bytes(), value))
                 .collect(),
@@ -506,7 +506,7 @@ impl<'t> Child<'t> {
     /// Makes an error from what the command did wrong and the last line that it printed on standard
     /// error.
     pub fn failed(&self, how: &str) -> ProgramError {
-        let mut detail = format!("{} {how}", self.named());
+        let mut detail = format!("{} {}", self.named(), self.stderr.mask.text(how));
         if let Some(last) = self.stderr.last_line() {
             detail.push_str(": ");
             detail.push_str(&last);
@@ -561,8 +561,8 @@ pub(super) fn words(start: &Start<'_, '_>) -> Words {
     let path = start.environment.get("PATH").map(Vec::as_slice);
     let path = String::from_utf8_lossy(path.unwrap_or_default());
     let (settings, role, directory) = (start.settings, start.role, start.directory);
-    let is_own = directory.has(settings.program(role).as_bytes());
-    let words = script::command_line(settings, role, directory.path(), is_own, &path)?;
+    let source = directory.source(settings.program(role));
+    let words = script::command_line(settings, role, directory.path(), source, &path)?;
     let words = words.into_iter().map(String::into_bytes);
     Ok(words.chain(start.more_arguments.iter().cloned()).collect())
 }

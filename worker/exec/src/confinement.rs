@@ -17,6 +17,8 @@ pub(super) struct Confinement {
     pub given: Vec<Vec<u8>>,
     /// The worker's own directory, which the command must not read.
     pub closed: Option<Vec<u8>>,
+    /// The real paths of the worker's credentials. They are closed even inside given directories.
+    pub secret_paths: Vec<PathBuf>,
     /// True if everything outside its directory is mounted read-only for it.
     pub mounts: bool,
     /// True if it may use the network.

@@ -1,14 +1,14 @@
 //! Sets the environment of a command: a few variables of the worker, Hadoop's variables for a task,
-//! and those that the job declares.
+//! those that the job declares, and those of its secrets.
 
 use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStringExt;
 
-use vivat_mapreduce::{Attempt, MapContext, ReduceContext};
+use vivat_mapreduce::{Attempt, Host, MapContext, ProgramError, ReduceContext};
 use vivat_shared::ids::TaskKind;
 use vivat_shared::resources::{Allocation, CUDA_VISIBLE_DEVICES, GPU, Gpu};
 
-use super::settings::{PATH_DEFAULT, Settings};
+use super::settings::{PATH_DEFAULT, Role, Settings};
 use super::system;
 use super::workdir::WorkDir;
 
@@ -147,6 +147,30 @@ pub(super) fn of_each(
     directory: &WorkDir,
 ) -> Environment {
     declared(settings, directory, with_resources(attempt, directory))
+}
+
+/// Adds the variables that the job's secrets have now.
+pub(super) fn with_secrets(
+    mut all: Environment,
+    role: Role,
+    host: &dyn Host,
+) -> Result<Environment, ProgramError> {
+    // Jobs of other owners share what this command builds.
+    if role == Role::Setup {
+        return Ok(all);
+    }
+    for (name, value) in host.secret_variables().map_err(ProgramError::refused)? {
+        if all.contains_key(&name) {
+            return Err(ProgramError::refused(clash(&name)));
+        }
+        all.insert(name, value.into_bytes());
+    }
+    Ok(all)
+}
+
+/// Returns the message for a secret's variable that a command has already.
+pub(super) fn clash(name: &str) -> String {
+    format!("a secret sets the variable {name}, which the command has already: rename it")
 }
 
 /// Tells a command what its task has reserved.

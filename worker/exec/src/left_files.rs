@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use vivat_mapreduce::CounterSet;
 use vivat_shared::details::LeftFile;
 
+use crate::mask::Mask;
 use crate::stderr::short_name;
 
 /// How the names of caches and temporary files begin.
@@ -54,9 +55,9 @@ pub(crate) fn find(top: &Path, is_expected: impl Fn(&Path) -> bool) -> Option<Pa
 }
 
 /// Adds such a file of a command to its task's report.
-pub(crate) fn tell(path: &[u8], counters: &CounterSet) {
+pub(crate) fn tell(path: &[u8], counters: &CounterSet, mask: &Mask) {
     counters.tell(&LeftFile {
-        path: short_name(path),
+        path: short_name(path, mask),
         is_from_function: false,
     });
 }

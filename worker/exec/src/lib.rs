@@ -26,6 +26,7 @@ mod launcher;
 mod left_files;
 mod lines;
 mod mapper;
+mod mask;
 #[cfg(feature = "wasm")]
 mod module;
 mod notice;
@@ -68,9 +69,10 @@ pub use each::{
     BatchReader, COMMAND, ENTRY as EACH_ENTRY, ReadBatches, STDOUT, add_file_versions,
     check_leaves_results, foreign_placeholders, is_served, uses_out,
 };
+pub use mask::Mask;
 pub use notice::Notice;
-pub use oracle::run_alone;
-pub use sandbox::missing_parts;
+pub use oracle::{run_alone, set_oracle_secrets};
+pub use sandbox::{PARTS_FOR_SECRETS, missing_parts};
 pub use supervisor::supervise;
 pub use supervisors::set_supervisor;
 pub use system::{delegated as delegated_groups, own_binary};

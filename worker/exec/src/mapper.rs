@@ -361,9 +361,12 @@ impl Mapper<Vec<u8>, Vec<u8>> for MapSide<'_> {
             command.finish(&mut |line| printed.line(line, emit))?;
         }
         printed.combine(emit)?;
-        printed
-            .directory
-            .tell_left_file(self.settings, Role::Mapper, self.context.counters);
+        printed.directory.tell_left_file(
+            self.settings,
+            Role::Mapper,
+            self.context.counters,
+            self.context.attempt.host,
+        );
         Ok(())
     }
 }

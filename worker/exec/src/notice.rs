@@ -1,9 +1,12 @@
 //! Runs the command that reports the end of a job.
 //!
 //! Anyone who may submit a job can choose this command, so it is confined like the job's other
-//! commands, and gets nothing from the worker itself. It gets a network if commands may have one,
-//! because it needs that to notify anyone.
+//! commands, and gets nothing from the worker but the job's secrets. It gets a network if commands
+//! may have one, because it needs that to notify anyone.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use vivat_mapreduce::{Attempt, CounterSet, Host, NO_SIDE_FILES, ProgramError, StopSignal};
@@ -100,5 +103,17 @@ impl Host for Unheard<'_> {
 
     fn rules(&self) -> &CommandRules {
         self.0.rules()
+    }
+
+    fn secret_variables(&self) -> Result<BTreeMap<String, String>, String> {
+        self.0.secret_variables()
+    }
+
+    fn masked_texts(&self) -> Arc<[String]> {
+        self.0.masked_texts()
+    }
+
+    fn secret_paths(&self) -> Vec<PathBuf> {
+        self.0.secret_paths()
     }
 }

@@ -6,23 +6,34 @@
 //! split on a cluster, but once for each file here.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{self, AtomicU32};
 
+use parking_lot::Mutex;
 use vivat_engine::program::entry::OracleInput;
 use vivat_engine::program::parameters::Parameters;
 use vivat_mapreduce::SideFiles;
 use vivat_shared::job::InputFormat;
 use vivat_shared::threads;
 
-use super::environment::{MODULES, both_names, input_name};
+use super::environment::{MODULES, both_names, clash, input_name};
 use super::fields::Fields;
 use super::key::deciding;
+use super::mask::Mask;
 use super::script::command_line;
 use super::settings::{PATH_DEFAULT, Role, Settings};
 use super::stderr::echo_all;
+
+/// The signature of oracles is released, and has no place for these.
+static SECRETS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
+
+/// Gives the variables of a job's secrets to the commands of all later oracles of this process.
+pub fn set_oracle_secrets(variables: BTreeMap<String, String>) {
+    *SECRETS.lock() = variables;
+}
 
 pub(super) fn oracle(
     parameters: &Parameters,
@@ -153,6 +164,8 @@ struct Commands<'s> {
     directory: PathBuf,
     /// True if there are Python modules in it.
     has_modules: bool,
+    secrets: BTreeMap<String, String>,
+    mask: Mask,
 }
 
 impl<'s> Commands<'s> {
@@ -162,10 +175,14 @@ impl<'s> Commands<'s> {
         let name = format!("vivat-oracle-{}-{number}", std::process::id());
         let directory = std::env::temp_dir().join(name);
         std::fs::create_dir(&directory)?;
+        let (secrets, mut mask) = (SECRETS.lock().clone(), Mask::default());
+        mask.add(&secrets);
         let commands = Self {
             settings,
             directory,
             has_modules: side_files.iter().any(|(name, _)| name.ends_with(".py")),
+            secrets,
+            mask,
         };
         for (name, file) in side_files.iter() {
             std::os::unix::fs::symlink(file, commands.directory.join(name))?;
@@ -212,6 +229,16 @@ impl<'s> Commands<'s> {
         Ok(printed_lines(&printed))
     }
 
+    fn add_secrets(&self, command: &mut Command) -> io::Result<()> {
+        for (name, value) in &self.secrets {
+            if command.get_envs().any(|(known, _)| known == name.as_str()) {
+                return Err(io::Error::other(clash(name)));
+            }
+            command.env(name, value);
+        }
+        Ok(())
+    }
+
     /// Runs a command with `text` as input, and returns its output. `number` is the task's number,
     /// and `display` is the name of a mapper's input.
     fn run(
@@ -225,16 +252,18 @@ impl<'s> Commands<'s> {
         #[cfg(feature = "wasm")]
         if let Some(guest) = self.settings.guest {
             let words = self.settings.words(role);
-            return super::module::run_alone(words, guest, text, number);
+            return super::module::run_alone(words, guest, text, number, &self.secrets)
+                .map_err(|error| io::Error::new(error.kind(), self.mask.text(&error.to_string())));
         }
         let inherited = |name: &str, default: &str| {
             let value = std::env::var(name).ok().filter(|value| !value.is_empty());
             value.unwrap_or_else(|| default.to_owned())
         };
         let program = self.settings.program(role);
-        let is_own = !program.contains('/') && self.directory.join(program).exists();
+        let file = self.directory.join(program);
+        let source = (!program.contains('/') && file.exists()).then_some(file.as_path());
         let path = inherited("PATH", PATH_DEFAULT);
-        let words = command_line(self.settings, role, &self.directory, is_own, &path);
+        let words = command_line(self.settings, role, &self.directory, source, &path);
         let words = words.map_err(|error| io::Error::other(error.detail))?;
         let told = [
             ("mapreduce_task_ismap", (role == Role::Mapper).to_string()),
@@ -265,6 +294,7 @@ impl<'s> Commands<'s> {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(errors.try_clone()?);
+        self.add_secrets(&mut command)?;
         let shown = self.settings.shown(role);
         let named =
             |error: io::Error| io::Error::new(error.kind(), format!("{role} `{shown}`: {error}"));
@@ -280,7 +310,8 @@ impl<'s> Commands<'s> {
         })?;
         let status = child.wait()?;
         let part = format!("partition {number}");
-        echo_all(errors, if role == Role::Mapper { display } else { &part })?;
+        let input = if role == Role::Mapper { display } else { &part };
+        echo_all(errors, input, self.mask.clone())?;
         match status.success() {
             true => Ok(printed),
             false => Err(named(io::Error::other(status.to_string()))),

@@ -4,7 +4,7 @@
 //! in Hadoop. Otherwise a total that is printed at the end would appear once more for each empty
 //! partition.
 
-use vivat_mapreduce::{CounterSet, Output, ProgramError, ReduceContext, Reducer, Values};
+use vivat_mapreduce::{CounterSet, Host, Output, ProgramError, ReduceContext, Reducer, Values};
 
 use super::child::{Child, Start};
 use super::environment;
@@ -21,6 +21,7 @@ pub(super) struct ReduceSide<'t> {
     shape: Shape,
     settings: &'t Settings,
     counters: &'t CounterSet,
+    host: &'t dyn Host,
     /// Input that is collected for the command.
     piece: Vec<u8>,
     has_input: bool,
@@ -38,6 +39,7 @@ impl<'t> ReduceSide<'t> {
             shape,
             settings,
             counters: context.counters,
+            host: context.attempt.host,
             piece: Vec::with_capacity(PIECE_BYTES),
             has_input: false,
             directory: None,
@@ -140,7 +142,7 @@ impl Reducer<Vec<u8>, Vec<u8>> for ReduceSide<'_> {
             None => {}
         }
         if let Some(directory) = &self.directory {
-            directory.tell_left_file(self.settings, Role::Reducer, self.counters);
+            directory.tell_left_file(self.settings, Role::Reducer, self.counters, self.host);
         }
         Ok(())
     }

@@ -50,7 +50,7 @@ enum Fault {
     Missing(String),
 }
 
-/// Returns program and arguments of a command that runs in `directory`. If `is_own` is set, the
+/// Returns program and arguments of a command that runs in `directory`. If it has a `source`, the
 /// program is a side file there, and runs even if it is not executable. `path` is the command's own
 /// `PATH`.
 ///
@@ -61,24 +61,24 @@ pub(super) fn command_line(
     settings: &Settings,
     role: Role,
     directory: &Path,
-    is_own: bool,
+    source: Option<&Path>,
     path: &str,
 ) -> Result<Vec<String>, ProgramError> {
     let mut words = settings.words(role).to_vec();
     let name = settings.program(role);
-    if !is_own {
+    let Some(source) = source else {
         return Ok(words);
-    }
+    };
     words[0] = format!("./{name}");
     if settings.guest.is_some() {
         // A module is never a script, whatever its bytes look like.
         return Ok(words);
     }
-    match kind(&directory.join(name), directory, path) {
+    match kind(source, directory, path) {
         Ok(Kind::Script(interpreter)) => {
             words.splice(0..0, interpreter);
         }
-        Ok(Kind::Program) => let_run(directory, name).map_err(|error| {
+        Ok(Kind::Program) => let_run(directory, name, source).map_err(|error| {
             ProgramError::refused(format!("cannot let side file `{name}` run: {error}"))
         })?,
         Err(fault) => return Err(refusal(settings, role, fault)),

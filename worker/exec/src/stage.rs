@@ -13,6 +13,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::confinement::Confinement;
+use super::sandbox::PARTS_FOR_SECRETS;
 use super::system;
 use super::wire::{CommandSpec, DESCRIPTORS, Limits, Report, not_started};
 
@@ -31,6 +32,19 @@ pub(super) fn become_command(order: CommandSpec, descriptors: Vec<OwnedFd>) -> R
     };
     let is_required = order.confinement.as_ref().is_some_and(|it| it.is_required);
     if is_required && missing.iter().any(|missing| missing.part.is_required()) {
+        return Report::Unconfined(missing);
+    }
+    // A module opens no files, whatever the machine lacks.
+    let guards_secrets = order.guest.is_none()
+        && order
+            .confinement
+            .as_ref()
+            .is_some_and(|confinement| !confinement.secret_paths.is_empty());
+    if guards_secrets
+        && missing
+            .iter()
+            .any(|missing| PARTS_FOR_SECRETS.contains(&missing.part))
+    {
         return Report::Unconfined(missing);
     }
     match replace(order, descriptors) {

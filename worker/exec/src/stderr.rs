@@ -1,5 +1,5 @@
 //! Reads a command's standard error: counters, the status, and everything else, which is the
-//! attempt's log.
+//! attempt's log. The values of secrets are masked in all of them.
 
 use std::fmt;
 use std::fs::File;
@@ -11,6 +11,7 @@ use vivat_shared::details::{LeftFile, LoggedLines};
 use vivat_shared::shown::shorten;
 
 use crate::echo::Origin;
+use crate::mask::Mask;
 
 const COUNTER: &[u8] = b"reporter:counter:";
 const STATUS: &[u8] = b"reporter:status:";
@@ -28,6 +29,7 @@ const LAST_BYTES_MAX: usize = 512;
 pub(super) struct StderrParser<'t> {
     host: &'t dyn Host,
     counters: &'t CounterSet,
+    pub mask: Mask,
     /// True if reported counters are read, but dropped.
     is_uncounted: bool,
     partial: Vec<u8>,
@@ -51,6 +53,7 @@ impl<'t> StderrParser<'t> {
         Self {
             host,
             counters,
+            mask: Mask::for_commands(host),
             is_uncounted: false,
             partial: Vec::new(),
             last: Vec::new(),
@@ -74,8 +77,9 @@ impl<'t> StderrParser<'t> {
             rest = &rest[end + 1..];
         }
         if rest.len() > PARTIAL_BYTES_MAX {
-            self.text(rest, b"");
-            rest = &[];
+            let (complete, open) = rest.split_at(self.mask.complete_bytes(rest));
+            self.text(complete, b"");
+            rest = open;
         }
         self.partial.extend_from_slice(rest);
     }
@@ -104,31 +108,34 @@ impl<'t> StderrParser<'t> {
         (!last.is_empty()).then(|| String::from_utf8_lossy(last).into_owned())
     }
 
+    /// Masks only after parsing, because a value may be one of the words or amounts of a report.
     fn line(&mut self, line: &[u8], end: &[u8]) {
         if let Some(counter) = line.strip_prefix(COUNTER) {
             if let Some(problem) = self.count(counter) {
-                self.host.log(line);
+                self.host.log(&self.mask.bytes(line));
                 self.host.log(end);
                 let note = format!("(this counter is not kept: {problem})\n");
                 self.host.log(note.as_bytes());
             }
         } else if let Some(input) = line.strip_prefix(INPUT) {
             if let Some(origin) = &mut self.origin {
-                origin.begin_input(short_name(input));
+                origin.begin_input(short_name(input, &self.mask));
             }
         } else if let Some(path) = line.strip_prefix(LEFT_FILE) {
             self.counters.tell(&LeftFile {
-                path: short_name(path),
+                path: short_name(path, &self.mask),
                 is_from_function: true,
             });
         } else if let Some(status) = line.strip_prefix(STATUS) {
-            self.host.status(&String::from_utf8_lossy(status));
+            self.host
+                .status(&String::from_utf8_lossy(&self.mask.bytes(status)));
         } else {
             self.text(line, end);
         }
     }
 
     fn text(&mut self, line: &[u8], end: &[u8]) {
+        let line = &self.mask.bytes(line);
         if !line.trim_ascii().is_empty() {
             if let Some(origin) = &mut self.origin {
                 origin.echo(line);
@@ -148,10 +155,9 @@ impl<'t> StderrParser<'t> {
         let Ok(text) = str::from_utf8(text) else {
             return Some("its name is not UTF-8".to_owned());
         };
-        let parts = text
-            .split_once(',')
-            .and_then(|(group, rest)| Some((group, rest.rsplit_once(',')?)));
-        let Some((group, (name, amount))) = parts else {
+        let (names, amount) = text.rsplit_once(',').unwrap_or_default();
+        let names = self.mask.text(names);
+        let Some((group, name)) = names.split_once(',') else {
             return Some("its form must be GROUP,NAME,AMOUNT".to_owned());
         };
         let amount = amount.trim();
@@ -180,10 +186,11 @@ impl<'t> StderrParser<'t> {
 }
 
 /// Reads the standard error of a command that belongs to no attempt, and has no log.
-pub(super) fn echo_all(mut errors: File, input: &str) -> io::Result<()> {
+pub(super) fn echo_all(mut errors: File, input: &str, mask: Mask) -> io::Result<()> {
     errors.rewind()?;
     let (counters, mut buffer) = (CounterSet::default(), vec![0; PARTIAL_BYTES_MAX]);
     let mut parser = StderrParser::new(NO_HOST, &counters);
+    parser.mask = mask;
     parser.name_input(input);
     while let Ok(bytes @ 1..) = errors.read(&mut buffer) {
         parser.push(&buffer[..bytes]);
@@ -193,8 +200,8 @@ pub(super) fn echo_all(mut errors: File, input: &str) -> io::Result<()> {
 }
 
 /// Returns a name that a command has chosen, as it fits into a message.
-pub(super) fn short_name(bytes: &[u8]) -> String {
-    let mut name = String::from_utf8_lossy(bytes).into_owned();
+pub(super) fn short_name(bytes: &[u8], mask: &Mask) -> String {
+    let mut name = String::from_utf8_lossy(&mask.bytes(bytes)).into_owned();
     shorten(&mut name, NAME_BYTES_MAX);
     name
 }
@@ -265,6 +272,31 @@ mod tests {
         assert_eq!(settled(&counters.sums())["boats.balance"], -3);
         let log = String::from_utf8(kept.log.take()).unwrap();
         assert!(log.contains("--5\n(this counter is not kept"), "{log}");
+    }
+
+    #[test]
+    fn value_is_masked_wherever_a_long_line_is_split() {
+        let (name, value) = ("TOKEN".to_owned(), "0123456789".to_owned());
+        let padding = "x".repeat(PARTIAL_BYTES_MAX);
+        let line = format!("{padding}{value}yyyyyyyyyyyy\n");
+        for border in PARTIAL_BYTES_MAX..line.len() {
+            let (kept, counters) = (Kept::default(), CounterSet::default());
+            let mut parser = StderrParser::new(&kept, &counters);
+            parser.mask.add([(&name, &value)]);
+            parser.push(&line.as_bytes()[..border]);
+            parser.push(&line.as_bytes()[border..]);
+            assert_eq!(&kept.log.take()[padding.len()..], b"***yyyyyyyyyyyy\n");
+        }
+    }
+
+    #[test]
+    fn reports_are_masked_but_their_amounts_count() {
+        let (kept, counters) = (Kept::default(), CounterSet::default());
+        let mut parser = StderrParser::new(&kept, &counters);
+        parser.mask.add([(&"PIN".to_owned(), &"1234".to_owned())]);
+        parser.push(b"reporter:counter:pins,1234,1234\nreporter:status:at 1234\n");
+        assert_eq!(counters.sums()["pins.***"], 1234);
+        assert_eq!(kept.status.take(), "at ***");
     }
 
     #[test]

@@ -2,16 +2,17 @@
 //! deleted when the attempt ends.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
 use vivat_engine::disk;
-use vivat_mapreduce::{Attempt, CounterSet, ProgramError, SideFiles};
+use vivat_mapreduce::{Attempt, CounterSet, Host, ProgramError, SideFiles};
 
 use super::left_files;
+use super::mask::Mask;
 use super::sandbox::Sandbox;
 use super::settings::{Role, Settings, limits};
 
@@ -23,7 +24,8 @@ const EXECUTE: u32 = 0o111;
 #[derive(Debug)]
 pub(super) struct WorkDir {
     path: PathBuf,
-    files: BTreeSet<Vec<u8>>,
+    /// The real paths of the side files, by name.
+    files: BTreeMap<Vec<u8>, PathBuf>,
     /// How many files were written into it.
     written: Cell<u64>,
     sandbox: Option<Sandbox>,
@@ -53,6 +55,7 @@ impl WorkDir {
                 .devices
                 .clone_from(&attempt.host.allocation().devices);
             sandbox.confinement.shared_memory_bytes = limits(settings, attempt.host).memory_bytes;
+            sandbox.confinement.secret_paths = attempt.host.secret_paths();
             let handed = sandbox.hand_over(&directory.path);
             handed.map_err(|error| failed("hand over a directory", &error))?;
         }
@@ -69,7 +72,7 @@ impl WorkDir {
         fs::create_dir(&path).map_err(|error| failed("make a directory", &error))?;
         let mut directory = Self {
             path,
-            files: BTreeSet::new(),
+            files: BTreeMap::new(),
             written: Cell::new(0),
             sandbox: None,
         };
@@ -82,8 +85,8 @@ impl WorkDir {
             let what = format!("link side file `{name}`");
             let source = fs::canonicalize(source).map_err(|error| failed(&what, &error))?;
             let link = directory.path.join(name);
-            symlink(source, link).map_err(|error| failed(&what, &error))?;
-            directory.files.insert(name.as_bytes().to_vec());
+            symlink(&source, link).map_err(|error| failed(&what, &error))?;
+            directory.files.insert(name.as_bytes().to_vec(), source);
         }
         Ok(directory)
     }
@@ -105,16 +108,27 @@ impl WorkDir {
 
     /// Returns true if there is a side file with this name.
     pub fn has(&self, name: &[u8]) -> bool {
-        self.files.contains(name)
+        self.files.contains_key(name)
+    }
+
+    /// Returns the real path of the side file with this name.
+    pub fn source(&self, name: &str) -> Option<&Path> {
+        self.files.get(name.as_bytes()).map(PathBuf::as_path)
     }
 
     /// Returns true if there are Python modules among the side files.
     pub fn has_modules(&self) -> bool {
-        self.files.iter().any(|name| name.ends_with(b".py"))
+        self.files.keys().any(|name| name.ends_with(b".py"))
     }
 
     /// Reports a file that the commands have left here. Call it when they have ended.
-    pub fn tell_left_file(&self, settings: &Settings, role: Role, counters: &CounterSet) {
+    pub fn tell_left_file(
+        &self,
+        settings: &Settings,
+        role: Role,
+        counters: &CounterSet,
+        host: &dyn Host,
+    ) {
         // Tasks of the Python module and of mrjob unpack files here. The module reports by itself.
         let unpacks = settings
             .words(role)
@@ -128,7 +142,11 @@ impl WorkDir {
             self.has(name) || self.written.get() > 0 && name.starts_with(b"input")
         });
         if let Some(path) = left {
-            left_files::tell(path.as_os_str().as_bytes(), counters);
+            left_files::tell(
+                path.as_os_str().as_bytes(),
+                counters,
+                &Mask::for_commands(host),
+            );
         }
     }
 
@@ -152,14 +170,18 @@ impl WorkDir {
 }
 
 /// If a side file is not executable, replaces the link to it with an executable copy.
-pub(super) fn let_run(directory: &Path, name: &str) -> io::Result<()> {
+///
+/// A mapper may have put other links here before its combiner starts. So nothing is read or written
+/// through a link.
+pub(super) fn let_run(directory: &Path, name: &str, source: &Path) -> io::Result<()> {
     let link = directory.join(name);
     if fs::metadata(&link)?.permissions().mode() & EXECUTE != 0 {
         return Ok(());
     }
     let copy = directory.join(format!("{name}.copy"));
-    fs::copy(&link, &copy)?;
-    fs::set_permissions(&copy, fs::Permissions::from_mode(0o755))?;
+    let mut file = fs::File::create_new(&copy)?;
+    io::copy(&mut fs::File::open(source)?, &mut file)?;
+    file.set_permissions(fs::Permissions::from_mode(0o755))?;
     fs::rename(&copy, &link)
 }
 
@@ -210,6 +232,22 @@ mod tests {
         drop(directory);
         assert!(!path.exists());
         assert!(source.exists(), "a link was followed");
+    }
+
+    #[test]
+    fn executable_copy_follows_no_link_that_a_command_has_made() {
+        let scratch = tempfile::tempdir().unwrap();
+        let path = |name| scratch.path().join(name);
+        for name in ["source", "key"] {
+            fs::write(path(name), name).unwrap();
+        }
+        for link in ["first", "second", "second.copy"] {
+            symlink(path("key"), path(link)).unwrap();
+        }
+        let_run(scratch.path(), "first", &path("source")).unwrap();
+        assert_eq!(fs::read(path("first")).unwrap(), b"source");
+        let_run(scratch.path(), "second", &path("source")).unwrap_err();
+        assert_eq!(fs::read(path("key")).unwrap(), b"key");
     }
 
     #[test]

@@ -9,6 +9,11 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::CommandRules;
 use vivat_shared::files::OpenFiles;
 
+use crate::secret_paths::SecretPaths;
+
+/// It shows the variables, the memory and the open files of the worker and of commands.
+const PROCESSES: &str = "/proc";
+
 /// The rules of one worker.
 #[derive(Debug)]
 pub struct Rules {
@@ -16,6 +21,8 @@ pub struct Rules {
     pub commands: CommandRules,
     /// Where their environments are kept, if any may be built.
     pub environments: Option<PathBuf>,
+    /// The credentials that it keeps from jobs.
+    pub secret_paths: SecretPaths,
     /// The programs that it runs. If empty, all that it has.
     programs: Vec<String>,
     /// Files that jobs may read and write by path.
@@ -51,6 +58,7 @@ impl Rules {
         Self {
             commands,
             environments: None,
+            secret_paths: SecretPaths::default(),
             programs,
             files,
         }
@@ -94,9 +102,23 @@ impl Rules {
         Ok(file)
     }
 
+    /// Like [`Self::file`], for a side file. That may be a directory, of which commands get all.
+    pub fn side_file(&self, path: &Path, display: &str) -> Result<(), FailureCause> {
+        self.file(path, display)?;
+        self.check_tree(path)
+            .map_err(|detail| FailureCause::InputUnreadable {
+                path: display.to_owned(),
+                detail,
+            })
+    }
+
     /// Returns an error if a job may not write its output to this directory.
     pub fn output(&self, path: &Path, display: &str) -> Result<(), FailureCause> {
-        self.opened(path).map(drop).map_err(|closed| {
+        // A commit moves and links the other files of its directory.
+        let checked = self
+            .opened(path)
+            .and_then(|real| self.check_tree(&real).map_err(Closed::Always));
+        checked.map_err(|closed| {
             let (Closed::ByOwner(detail) | Closed::Always(detail)) = closed;
             FailureCause::OutputUnwritable {
                 path: display.to_owned(),
@@ -105,15 +127,65 @@ impl Rules {
         })
     }
 
+    /// Refuses a directory with credentials below it. Commands may write theirs to their working
+    /// directories, so the worker's directory counts, too.
+    fn check_tree(&self, path: &Path) -> Result<(), String> {
+        if self.secret_paths.is_empty() {
+            return Ok(());
+        }
+        let mut closed = self.secret_paths.current();
+        closed.extend(self.commands.closed.as_deref().and_then(followed));
+        if followed(path).is_some_and(|real| closed.iter().any(|path| path.starts_with(&real))) {
+            return Err("the worker keeps secrets below it: choose another directory".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Refuses a path that leads to credentials, or that a command could redirect to them after
+    /// this check. Commands make links only in `own`, the worker's directory.
+    fn check_secrets(&self, path: &Path, real: &Path, own: Option<&Path>) -> Result<(), Closed> {
+        if self.secret_paths.is_empty() {
+            return Ok(());
+        }
+        if self
+            .secret_paths
+            .current()
+            .iter()
+            .any(|secret| real.starts_with(secret))
+        {
+            return Err(Closed::always(
+                "the worker keeps secrets there, which no job may open",
+            ));
+        }
+
+        let mut way = vec![real.to_owned()];
+        if path != real {
+            way.extend(path.ancestors().flat_map(fs::canonicalize));
+        }
+        if way
+            .iter()
+            .any(|step| step.starts_with(PROCESSES) || own.is_some_and(|own| step.starts_with(own)))
+        {
+            return Err(Closed::always(
+                "the worker keeps secrets, so no path may lead through /proc or its own directory",
+            ));
+        }
+        Ok(())
+    }
+
     /// Returns the real path, without links, if it is open to jobs. The file need not exist: an
     /// error for missing files would tell jobs which closed files exist.
     fn opened(&self, path: &Path) -> Result<PathBuf, Closed> {
         let real = followed(path)
             .ok_or_else(|| Closed::always("it leads through directories that do not exist"))?;
         let closed = self.commands.closed.as_deref().and_then(followed);
-        if closed.is_some_and(|closed| real.starts_with(closed)) {
+        if closed
+            .as_ref()
+            .is_some_and(|closed| real.starts_with(closed))
+        {
             return Err(Closed::always("it belongs to the worker"));
         }
+        self.check_secrets(path, &real, closed.as_deref())?;
         let mut open = self.files.paths().iter().filter_map(|path| followed(path));
         if self.files.are_all() || open.any(|open| real.starts_with(open)) {
             return Ok(real);
@@ -134,7 +206,7 @@ impl Rules {
 
 /// Resolves all links in a path, as far as the path exists. Returns `None` if the part that does
 /// not exist contains `..`.
-fn followed(path: &Path) -> Option<PathBuf> {
+pub(crate) fn followed(path: &Path) -> Option<PathBuf> {
     path.ancestors().find_map(|above| {
         let real = fs::canonicalize(above).ok()?;
         let rest = path.strip_prefix(above).ok()?;

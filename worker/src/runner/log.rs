@@ -5,6 +5,7 @@
 //! files that are overwritten in turn, so that the end is always kept and the middle is lost. An
 //! error here never makes an attempt fail.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -13,9 +14,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::json;
+use vivat_exec::Mask;
 use vivat_files::rules::Rules;
 use vivat_mapreduce::Host;
-use vivat_shared::attempt::Outcome;
+use vivat_shared::attempt::{Outcome, SkippedRecord};
 use vivat_shared::commands::CommandRules;
 use vivat_shared::compat;
 use vivat_shared::dataset::ReplicatedBlock;
@@ -27,6 +29,7 @@ use vivat_shared::resources::Allocation;
 
 use super::Runner;
 use super::kept::KeptForSlot;
+use super::masks::MaskedSecrets;
 use crate::held::{Grant, LogEnd, StatusLine};
 
 /// Maximum size of the head, the file with the log's beginning.
@@ -60,6 +63,7 @@ pub(super) struct KeptLog {
     end: Arc<LogEnd>,
     rules: Arc<Rules>,
     pub(super) allocation: Arc<Allocation>,
+    pub(super) secrets: MaskedSecrets,
     state: Mutex<State>,
 }
 
@@ -95,6 +99,7 @@ impl KeptLog {
             end,
             rules,
             allocation: Arc::default(),
+            secrets: MaskedSecrets::default(),
             state: Mutex::default(),
         }
     }
@@ -125,6 +130,16 @@ impl KeptLog {
             text = compat::failed_inputs_text(&json!(failed).to_string());
         }
         self.state.lock().failed_inputs = text.into_bytes();
+    }
+
+    /// Masks the samples of bad records. A command may have written them in an earlier step.
+    fn mask_records(&self, records: &mut [SkippedRecord]) {
+        for record in records {
+            // Both are cut already, perhaps inside a value.
+            let mask = Mask::for_commands(self);
+            record.bytes = mask.bytes(&record.bytes);
+            record.problem = self.secrets.mask(&mask.text(&record.problem));
+        }
     }
 
     /// Returns the total number of bytes written.
@@ -236,6 +251,18 @@ impl Host for KeptLog {
     fn environments(&self) -> Option<&Path> {
         self.rules.environments.as_deref()
     }
+
+    fn secret_variables(&self) -> Result<BTreeMap<String, String>, String> {
+        self.secrets.variables()
+    }
+
+    fn masked_texts(&self) -> Arc<[String]> {
+        self.secrets.masked_texts()
+    }
+
+    fn secret_paths(&self) -> Vec<PathBuf> {
+        self.rules.secret_paths.current()
+    }
 }
 
 impl Drop for KeptLog {
@@ -251,10 +278,22 @@ impl Drop for KeptLog {
 }
 
 impl Runner {
-    /// Stores an attempt's log and puts a reference to it into the outcome.
+    /// Stores an attempt's log and puts a reference to it into the outcome. Masks its bad records.
     pub(super) fn keep_log(&self, grant: &Grant, log: &KeptLog, outcome: &mut Outcome) {
         let place = match outcome {
-            Outcome::Mapped { log, .. } | Outcome::Reduced { log, .. } => log,
+            Outcome::Mapped {
+                log: place,
+                skipped,
+                ..
+            }
+            | Outcome::Reduced {
+                log: place,
+                skipped,
+                ..
+            } => {
+                log.mask_records(skipped);
+                place
+            }
             Outcome::Failed(failure) => {
                 if failure.output_tail.is_empty() {
                     failure.output_tail = log.tail();

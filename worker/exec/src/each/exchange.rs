@@ -14,6 +14,7 @@ use crate::frames::{
 };
 use crate::left_files;
 use crate::mapper::PIECE_BYTES;
+use crate::mask::Mask;
 use crate::settings::span;
 
 /// The work on one input.
@@ -29,6 +30,7 @@ struct Answer<'r> {
     decoder: Decoder,
     results: &'r mut dyn Results,
     counters: &'r CounterSet,
+    mask: Mask,
     /// Where the working directory of the process is.
     directory: PathBuf,
     /// Why a result was not taken, or how the machine has failed.
@@ -43,7 +45,7 @@ pub(super) type Exchanged = (Result<(), ProgramError>, Option<Process>);
 
 impl<'t, 'r> Exchange<'t, 'r> {
     pub fn new(
-        child: Child<'t>,
+        mut child: Child<'t>,
         directory: PathBuf,
         results: &'r mut dyn Results,
         counters: &'r CounterSet,
@@ -52,6 +54,7 @@ impl<'t, 'r> Exchange<'t, 'r> {
             decoder: Decoder::default(),
             results,
             counters,
+            mask: child.stderr().mask.clone(),
             directory,
             error: None,
             is_last: false,
@@ -126,7 +129,7 @@ impl Answer<'_> {
                     let number = i32::from_le_bytes(bytes.try_into().map_err(|_| no_frame())?);
                     self.error = Some(disk_error(&self.directory, number));
                 }
-                LEFT => left_files::tell(bytes, self.counters),
+                LEFT => left_files::tell(bytes, self.counters, &self.mask),
                 LAST => self.is_last = true,
                 DONE | FAILED | REPORT => self.end = Some((kind, bytes.to_vec())),
                 _ => return Err(no_frame()),

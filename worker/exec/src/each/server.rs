@@ -1,5 +1,6 @@
 //! Starts the processes that serve the inputs of a step, and keeps them between inputs.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -28,6 +29,8 @@ pub(super) struct Server {
     /// Its variables and devices fit only attempts that have the same.
     allocation: Allocation,
     only_for: Option<AttemptId>,
+    /// The variables of the job's secrets just before its start.
+    secrets: BTreeMap<String, String>,
     _parent: TempDir,
 }
 
@@ -73,7 +76,7 @@ impl Servers {
         let _ended = self.idle.lock().extract_if(.., is_its).next();
     }
 
-    /// Returns an idle process, or starts one.
+    /// Returns an idle process, or starts one. A process with outdated secrets is replaced.
     pub fn take<'t>(
         &self,
         settings: &'t Settings,
@@ -83,14 +86,19 @@ impl Servers {
             it.allocation == *task.attempt.host.allocation()
                 && (it.only_for.is_none() || it.only_for == task.attempt.host.attempt())
         };
+        let secrets = task
+            .attempt
+            .host
+            .secret_variables()
+            .map_err(ProgramError::refused)?;
         let idle = self.idle.lock().extract_if(.., fits).next();
-        match idle.filter(|(process, _)| process.is_idle()) {
+        match idle.filter(|(process, server)| server.secrets == secrets && process.is_idle()) {
             Some((process, server)) => {
                 let child =
                     Child::attach(process, settings, Role::Each, task.attempt, task.counters);
                 Ok((server, child))
             }
-            None => start(self.lifetime, settings, task),
+            None => start(self.lifetime, settings, task, secrets),
         }
     }
 
@@ -105,6 +113,7 @@ fn start<'t>(
     lifetime: Lifetime,
     settings: &'t Settings,
     task: &FileTask<'t>,
+    secrets: BTreeMap<String, String>,
 ) -> Result<(Server, Child<'t>), ProgramError> {
     let parent = TempDir::with_prefix_in("each-", task.job_scratch);
     let parent = parent.map_err(|error| {
@@ -146,6 +155,7 @@ fn start<'t>(
                 .host
                 .attempt()
                 .filter(|_| lifetime == Lifetime::Attempt),
+            secrets,
             _parent: parent,
         },
         child,

@@ -2,9 +2,10 @@
 //! files that it was given, and its own directory.
 //!
 //! Symbolic links do not lead outside, because the kernel checks the file that is reached. In
-//! `/proc` a command sees only numbers. It cannot read the memory, environment or files of outside
-//! processes, because it may not trace them.
+//! `/proc` a command may see the arguments of outside processes. It cannot read their memory,
+//! environment or files, because it may not trace them.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -86,10 +87,11 @@ const HARDWARE: [&str; 3] = ["/sys/bus", "/sys/class", "/sys/devices"];
 
 /// Returns what a command may read beside the system's files.
 pub(super) fn readable(confinement: &Confinement) -> Vec<PathBuf> {
-    let closed = confinement.closed.as_deref().map(path);
+    let closed = closed(confinement);
     let open = confinement.reads.iter().map(|bytes| path(bytes).to_owned());
     let given = confinement.given.iter().map(|bytes| path(bytes).to_owned());
-    let open = open.flat_map(|open| around(open, closed));
+    let open = open.flat_map(|open| around(open, &closed));
+    let given = given.flat_map(|given| around(given, &confinement.secret_paths));
     open.chain(given).collect()
 }
 
@@ -168,12 +170,12 @@ fn restricted(
     if !confinement.network {
         rules = rules.handle_access(AccessNet::from_all(RULES))?;
     }
-    let closed = confinement.closed.as_deref().map(path);
+    let closed = closed(confinement);
     let hardware = HARDWARE.iter().filter(|_| !confinement.devices.is_empty());
     let system = SYSTEM.iter().chain(hardware).map(PathBuf::from);
     let system = system
         .chain(numbered())
-        .flat_map(|open| around(open, closed));
+        .flat_map(|open| around(open, &closed));
     // Threads get their names through `/proc`. Landlock cannot tell those files from the OOM scores
     // of other processes, so a command that shares the worker's user gets only its first process.
     let names = if owns_processes {
@@ -205,32 +207,37 @@ pub(super) fn path(bytes: &[u8]) -> &Path {
     Path::new(OsStr::from_bytes(bytes))
 }
 
+/// Returns the worker's directory and its credentials.
+pub(super) fn closed(confinement: &Confinement) -> Vec<PathBuf> {
+    let mut closed = confinement.secret_paths.clone();
+    closed.extend(confinement.closed.iter().map(|own| path(own).to_owned()));
+    closed
+}
+
 /// Returns the paths to allow for `open`. Access to a directory includes everything below it. So if
-/// `closed` is below `open`, this returns the siblings along the way to `closed` instead.
-fn around(open: PathBuf, closed: Option<&Path>) -> Vec<PathBuf> {
-    let Some(closed) = closed else {
+/// something closed is below `open`, this returns the siblings along the way to it instead.
+fn around(open: PathBuf, closed: &[PathBuf]) -> Vec<PathBuf> {
+    if closed.is_empty() {
         return vec![open];
-    };
-    // The path may be a link to the closed directory.
-    let real = std::fs::canonicalize(&open).unwrap_or(open);
-    if real.starts_with(closed) {
-        return Vec::new();
     }
-    let Ok(way) = closed.strip_prefix(&real) else {
-        return vec![real];
-    };
-    let mut beside = Vec::new();
-    let mut directory = real.clone();
-    for step in way {
-        let entries = std::fs::read_dir(&directory)
-            .into_iter()
-            .flatten()
-            .flatten();
-        let others = entries.filter(|entry| entry.file_name() != *step);
-        beside.extend(others.map(|entry| entry.path()));
-        directory.push(step);
+    let (mut allowed, mut entered) = (Vec::new(), BTreeSet::new());
+    let mut pending = vec![open];
+    while let Some(next) = pending.pop() {
+        // The kernel follows links, and any of these paths may be one.
+        let Ok(real) = std::fs::canonicalize(next) else {
+            continue;
+        };
+        if closed.iter().any(|closed| real.starts_with(closed)) {
+            continue;
+        }
+        if !closed.iter().any(|closed| closed.starts_with(&real)) {
+            allowed.push(real);
+        } else if entered.insert(real.clone()) {
+            let entries = std::fs::read_dir(real).into_iter().flatten().flatten();
+            pending.extend(entries.map(|entry| entry.path()));
+        }
     }
-    beside
+    allowed
 }
 
 /// Returns the configuration directories of interpreters, such as `/etc/python3.12`.
@@ -257,18 +264,21 @@ mod tests {
     fn what_is_open_opens_no_closed_directory_below_it() {
         let root = tempfile::tempdir().unwrap();
         let root = std::fs::canonicalize(root.path()).unwrap();
-        for name in ["lib", "vivat/worker/blocks", "vivat/notes", "other"] {
+        for name in ["lib", "vivat/worker/blocks", "vivat/notes", "other", "keys"] {
             std::fs::create_dir_all(root.join(name)).unwrap();
         }
-        let closed = root.join("vivat/worker");
-        let mut open = around(root.clone(), Some(&closed));
+        for (link, target) in [("to-keys", "keys"), ("vivat/up", "..")] {
+            std::os::unix::fs::symlink(target, root.join(link)).unwrap();
+        }
+        let closed = [root.join("vivat/worker"), root.join("keys")];
+        let mut open = around(root.clone(), &closed);
         open.sort();
         assert_eq!(
             open,
             ["lib", "other", "vivat/notes"].map(|name| root.join(name))
         );
-        assert!(around(closed.join("blocks"), Some(&closed)).is_empty());
-        assert_eq!(around(root.join("lib"), Some(&closed)), [root.join("lib")]);
-        assert_eq!(around(root.clone(), None), [root]);
+        assert!(around(closed[0].join("blocks"), &closed).is_empty());
+        assert_eq!(around(root.join("lib"), &closed), [root.join("lib")]);
+        assert_eq!(around(root.clone(), &[]), [root]);
     }
 }

@@ -160,8 +160,8 @@ fn protect_attributes(confinement: &Confinement) -> Option<MissingPart> {
     if !confinement.mounts || !files::is_supported() {
         return None;
     }
-    let closed = confinement.closed.as_deref().map(files::path);
-    match mounts::protect(files::path(&confinement.directory), closed) {
+    let closed = files::closed(confinement);
+    match mounts::protect(files::path(&confinement.directory), &closed) {
         Ok(()) => None,
         Err(error) => {
             let why = format!("commands get no mounts of their own: {error}");

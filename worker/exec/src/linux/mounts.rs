@@ -5,8 +5,8 @@
 //! cannot read them any more. On a read-only mount, the kernel refuses all these calls. So the
 //! command gets its own mount namespace, and other processes are not affected.
 //!
-//! This changes only the file systems that hold the directories of the worker and the command. To
-//! change another one, the kernel may have to ask a server, and a command would wait for that.
+//! This changes only the file systems that hold the directories of the worker, its secrets and the
+//! command. To change another one, the kernel may have to ask a server, and a command would wait.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -26,13 +26,13 @@ const ESCAPE_DIGITS: usize = 3;
 ///
 /// After an error, the process may be in a namespace in which it has no user. Try this first in a
 /// process that runs no command.
-pub(super) fn protect(directory: &Path, closed: Option<&Path>) -> io::Result<()> {
+pub(super) fn protect(directory: &Path, closed: &[PathBuf]) -> io::Result<()> {
     own_mounts()?;
     // A bind mount keeps the command's directory writable.
     mount_bind(directory, directory)?;
-    let closed = closed.unwrap_or(directory);
     let holds = |place: &Path| {
-        directory.starts_with(place) || closed.starts_with(place) || place.starts_with(closed)
+        let mut all = closed.iter().map(PathBuf::as_path).chain([directory]);
+        all.any(|path| path.starts_with(place) || place.starts_with(path))
     };
     let list = fs::read("/proc/thread-self/mountinfo")?;
     let places = mount_points(&list).filter(|place| place != directory && holds(place));

@@ -49,7 +49,10 @@ pub(super) fn mount_all(confinement: &Confinement, readable: &[PathBuf], has_mou
     ];
     let mounted = folders.into_iter().filter(|(_, made)| made.is_ok());
     FOLDERS.get_or_init(|| mounted.map(|(folder, _)| Path::new(folder)).collect());
-    confinement.user.is_some() || is_root && own_processes().is_ok()
+    // Commands of other jobs may have secrets in their arguments.
+    let wants_own = confinement.user.is_none() || !confinement.secret_paths.is_empty();
+    let has_own = is_root && wants_own && own_processes().is_ok();
+    has_own || confinement.user.is_some()
 }
 
 fn mount_memory(place: &Path, mode: u32, bytes: Option<u64>) -> io::Result<()> {

@@ -7,6 +7,7 @@
 mod host;
 mod wasi;
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
@@ -45,6 +46,7 @@ pub(super) fn run_alone(
     guest: Guest,
     text: &[u8],
     task: usize,
+    secrets: &BTreeMap<String, String>,
 ) -> io::Result<Vec<u8>> {
     let path = words.first().map_or("", String::as_str);
     let words: Vec<Vec<u8>> = words.iter().map(|word| word.clone().into_bytes()).collect();
@@ -52,10 +54,14 @@ pub(super) fn run_alone(
         [nameless_file()?, nameless_file()?, nameless_file()?];
     input.write_all(text)?;
     input.rewind()?;
+    let mut environment = vec![(host::TASK_VARIABLE.to_vec(), task.to_string().into_bytes())];
+    for (name, value) in secrets {
+        environment.push((name.clone().into_bytes(), value.clone().into_bytes()));
+    }
     let code = host::run(host::Start {
         code: &std::fs::read(path)?,
         words: &words,
-        environment: &[(host::TASK_VARIABLE.to_vec(), task.to_string().into_bytes())],
+        environment: &environment,
         guest,
         streams: [input, output.try_clone()?, errors.try_clone()?],
     })?;

@@ -88,6 +88,7 @@ impl Sandbox {
                 reads: reads.into_iter().map(bytes).collect(),
                 given: given.iter().cloned().map(bytes).collect(),
                 closed: closed.map(bytes),
+                secret_paths: Vec::new(),
                 // A command that has its own user cannot change files outside its directory anyway.
                 mounts: lease.is_none(),
                 devices: Vec::new(),

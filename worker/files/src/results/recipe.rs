@@ -32,7 +32,8 @@ impl Recipe {
         add(&mut command, step.program.as_bytes());
         for (name, value) in &step.parameters {
             let is_own = name != input_list::PARAMETER && !task_settings::NAMES.contains(&&**name);
-            if is_own && program.depends_on_parameter(name) {
+            // Another secret may stand for another database. Its values are never known here.
+            if name == task_settings::SECRETS || (is_own && program.depends_on_parameter(name)) {
                 add(&mut command, name.as_bytes());
                 add(&mut command, value.as_bytes());
             }
