@@ -8,8 +8,7 @@ use std::time::Duration;
 use vivat_engine::SegmentCompression;
 use vivat_exec::PARTS_FOR_SECRETS;
 use vivat_files::rules::Rules;
-use vivat_files::secret_paths::SecretPaths;
-use vivat_files::secrets::{OwnCredentials, Secrets};
+use vivat_files::secrets::{OwnCredentials, SecretPaths, Secrets};
 use vivat_ground::{Environment, Listener};
 use vivat_programs::ProgramEntry;
 use vivat_shared::commands::{

@@ -238,7 +238,7 @@ mod tests {
             name: format!("machine-{id}"),
             lost_for_ms: None,
             lost_at_ms: None,
-            secrets: std::sync::Arc::default(),
+            secrets: Arc::default(),
         }
     }
 

@@ -87,7 +87,7 @@ impl Cluster {
         eventually("every master is ready", async || {
             let mut masters = self.masters.values();
             masters
-                .all(|master| master.unready().is_none())
+                .all(|master| master.health().unready().is_none())
                 .then_some(())
         })
         .await;

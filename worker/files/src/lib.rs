@@ -5,12 +5,12 @@
 //! crate knows neither the attempts that a worker holds nor its session with the leader.
 
 pub mod datasets;
+mod links;
 pub mod output;
 mod pattern;
 pub mod remote;
 pub mod results;
 pub mod reuse;
 pub mod rules;
-pub mod secret_paths;
 pub mod secrets;
 pub mod source;

@@ -3,13 +3,14 @@
 
 use std::fs::{self, File};
 use std::io::Read;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::CommandRules;
 use vivat_shared::files::OpenFiles;
 
-use crate::secret_paths::SecretPaths;
+use crate::links::followed;
+use crate::secrets::SecretPaths;
 
 /// It shows the variables, the memory and the open files of the worker and of commands.
 const PROCESSES: &str = "/proc";
@@ -202,18 +203,6 @@ impl Rules {
             ),
         }))
     }
-}
-
-/// Resolves all links in a path, as far as the path exists. Returns `None` if the part that does
-/// not exist contains `..`.
-pub(crate) fn followed(path: &Path) -> Option<PathBuf> {
-    path.ancestors().find_map(|above| {
-        let real = fs::canonicalize(above).ok()?;
-        let rest = path.strip_prefix(above).ok()?;
-        let goes_up = rest.components().any(|part| part == Component::ParentDir);
-        // `join` with an empty path would append a slash, which is invalid after a file name.
-        Some((!goes_up).then(|| real.iter().chain(rest).collect()))
-    })?
 }
 
 /// Opens a file. Only regular files are opened, because opening a pipe would block.

@@ -15,7 +15,6 @@ mod kept;
 mod log;
 mod map_only;
 mod masks;
-mod missing_secrets;
 mod names;
 mod notify;
 mod opener;
@@ -28,6 +27,7 @@ mod plan_progress;
 mod programs;
 mod rewritten;
 mod rounds;
+mod secrets;
 mod side;
 mod stages;
 mod table_output;
@@ -45,11 +45,10 @@ use tokio::runtime::Handle;
 use vivat_client::LeaderClient;
 use vivat_engine::SegmentCompression;
 use vivat_files::remote::Stores;
-use vivat_files::secrets::{JobSecrets, OwnCredentials, Secrets};
+use vivat_files::secrets::{OwnCredentials, Secrets};
 use vivat_shared::attempt::{Outcome, PlanChunk, Work};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind};
-use vivat_shared::notify::Notify;
 use vivat_shared::stage::ReplanReason;
 use vivat_shared::threads::{self, Thread};
 use vivat_shared::timeline::KillReason;
@@ -62,11 +61,9 @@ use crate::held::{Grant, ShortWork, SlotKind, StartedAttempt};
 use crate::load::{self, Load};
 use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::Shuffle;
-use commit::OutputParts;
 use log::{KeptLog, SlotContext};
 pub(crate) use programs::Programs;
 use rounds::{Broadcasts, RoundEnd};
-use side::SideFilesOfJobs;
 
 /// The memory of the spare slot. It is part of what a worker needs beyond `--memory`.
 const SPARE_MEMORY_BYTES: usize = 32 * 1024 * 1024;
@@ -122,9 +119,9 @@ pub(crate) struct Runner {
     programs: Programs,
     broadcasts: Broadcasts,
     block_lists: Arc<BlockLists>,
-    side_files: SideFilesOfJobs,
+    side_files: side::SideFilesOfJobs,
     masks: masks::MasksOfJobs,
-    pub(crate) missing_secrets: missing_secrets::MissingSecrets,
+    pub(crate) missing_secrets: secrets::MissingSecrets,
     fail_after: Option<u32>,
     pub(crate) load: Load,
     ended: AtomicU32,
@@ -183,9 +180,9 @@ impl Runner {
             rules: parts.rules,
             programs: parts.programs,
             broadcasts: Broadcasts::default(),
-            side_files: SideFilesOfJobs::default(),
+            side_files: side::SideFilesOfJobs::default(),
             masks: masks::MasksOfJobs::default(),
-            missing_secrets: missing_secrets::MissingSecrets::default(),
+            missing_secrets: secrets::MissingSecrets::default(),
             fail_after: parts.fail_after,
             load: parts.load,
             ended: AtomicU32::new(0),
@@ -193,23 +190,6 @@ impl Runner {
             free_cells: Mutex::default(),
             async_slots: OnceLock::new(),
         }
-    }
-
-    /// Returns the secrets that an attempt's job names.
-    pub(crate) fn secrets(&self, grant: &Grant) -> JobSecrets {
-        // A webhook uses no secret, so a worker without them may send it.
-        if let Work::Notify { notify, .. } = &grant.work
-            && matches!(notify, Notify::Webhook { .. })
-        {
-            return JobSecrets::default();
-        }
-        let names = vivat_shared::secrets::names(&grant.spec);
-        self.secrets.for_job(names, grant.owner.clone())
-    }
-
-    /// Returns the stores as an attempt's job may reach them.
-    fn stores(&self, grant: &Grant) -> Arc<Stores> {
-        Arc::new(self.stores.for_job(self.secrets(grant)))
     }
 
     /// Starts the threads. They end when the worker ends.
@@ -519,7 +499,11 @@ impl Runner {
                 parts,
                 blocks,
                 replaces,
-            } => self.commit(grant, OutputParts { parts, blocks }, replaces.as_ref()),
+            } => self.commit(
+                grant,
+                commit::OutputParts { parts, blocks },
+                replaces.as_ref(),
+            ),
             Work::PlanStages(work) => self.plan_stages(grant, work, slot),
             Work::Stage(work) => self.reduce(grant, None, work.output, slot),
             Work::Notify { notify, event } => self.notify(grant, notify, event, slot),

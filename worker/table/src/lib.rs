@@ -20,6 +20,7 @@
 //! - `sink/` encodes the result.
 
 mod delta;
+mod differences;
 mod errors;
 mod functions;
 mod lineage;

@@ -5,6 +5,7 @@
 //! the variables.
 
 mod format;
+mod paths;
 mod prefix;
 mod source;
 #[cfg(test)]
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use vivat_shared::identity::Name;
 use vivat_shared::secrets::{Announcement, Owners};
 
+pub use self::paths::SecretPaths;
 pub use self::prefix::UrlPrefix;
 use self::source::Source;
 pub use self::source::caller_name;

@@ -8,6 +8,7 @@ pub(crate) mod patterns;
 pub(crate) mod quantiles;
 mod regexp;
 pub(crate) mod replacements;
+pub(crate) mod self_sorting;
 pub(crate) mod strptime;
 pub(crate) mod whole;
 

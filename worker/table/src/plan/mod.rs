@@ -1,7 +1,6 @@
 //! Makes DataFusion's plan of a query, or of a program over typed tables.
 
 pub(crate) mod coercion;
-pub(crate) mod differences;
 pub(crate) mod logical;
 pub(crate) mod question;
 pub(crate) mod rules;

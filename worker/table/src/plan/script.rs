@@ -18,7 +18,7 @@ use vivat_engine::{EngineError, StageSetting, Target};
 use vivat_shared::reading::Reading;
 use vivat_shared::table_output::Operation;
 
-use crate::plan::differences::{Suspects, watching_rule};
+use crate::differences::{Suspects, watching_rule};
 use crate::plan::logical::{Logical, WrittenTable, description};
 use crate::plan::question::ProgramQuery;
 use crate::plan::session::session;

@@ -29,7 +29,7 @@ use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::WriterProperties;
 use vivat_engine::written_row;
 
-use crate::plan::differences::WatchedJson;
+use crate::differences::WatchedJson;
 use crate::types::texts::{JsonOfTexts, TRIMMED, query_texts, texts, write_rows};
 use crate::types::{conform, strict_cast};
 

@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::inspect::Inferred;
 use super::{Inspection, no_table, parquet, stated};
 use crate::delta::read::{Bounds, Deletions, DeltaTable};
-use crate::plan::differences::with_unwatched_bounds;
+use crate::differences::with_unwatched_bounds;
 
 /// Of a table with more files, the statistics come from the log alone.
 const FOOTERS_MAX: usize = 64;

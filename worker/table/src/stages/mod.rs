@@ -38,7 +38,7 @@ use self::cut::Cutter;
 pub(crate) use self::local::Local;
 use self::node::{Node, Role};
 use self::ranges::Ranging;
-use crate::plan::differences::Suspects;
+use crate::differences::Suspects;
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::tuning::Tuning;

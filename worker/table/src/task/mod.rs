@@ -28,7 +28,7 @@ use vivat_shared::stage::ReplanReason;
 
 use self::monitor::{Activity, Consumer, Monitor};
 use self::rewrite::Rewriter;
-use crate::plan::differences::watch_text_result;
+use crate::differences::watch_text_result;
 use crate::plan::question::take_remarks;
 use crate::plan::session;
 use crate::plan::tuning::MemoryStrategy;

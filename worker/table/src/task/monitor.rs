@@ -22,7 +22,7 @@ use vivat_engine::{CancelFlag, EngineError, Progress, SpillSpace, StageTask};
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::stage::ReplanReason;
 
-use crate::plan::differences::DescendingKeys;
+use crate::differences::DescendingKeys;
 use crate::plan::tuning::MemoryStrategy;
 use crate::sql::SqlError;
 

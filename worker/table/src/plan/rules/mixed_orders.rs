@@ -5,17 +5,14 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr::AggregateFunction;
-use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::utils::AggregateOrderSensitivity;
-use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, Expr, LogicalPlan, Signature,
-};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
+
+use crate::functions::self_sorting::SelfSorting;
 
 #[derive(Debug)]
 pub(crate) struct MixedOrders;
@@ -57,47 +54,5 @@ fn demanding_call(expr: &mut Expr) -> Option<&mut AggregateFunction> {
             matches!(call.func.name(), "string_agg" | "nth_value").then_some(call)
         }
         _ => None,
-    }
-}
-
-/// Returns true if this rule has taken the sort away from a function.
-pub(crate) fn sorts_itself(function: &AggregateUDF) -> bool {
-    function.name() == "string_agg"
-        && function.order_sensitivity() == AggregateOrderSensitivity::Beneficial
-}
-
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct SelfSorting(Arc<AggregateUDF>);
-
-impl AggregateUDFImpl for SelfSorting {
-    fn name(&self) -> &str {
-        self.0.name()
-    }
-
-    fn signature(&self) -> &Signature {
-        self.0.signature()
-    }
-
-    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
-        self.0.return_type(given)
-    }
-
-    fn state_fields(&self, call: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
-        self.0.state_fields(call)
-    }
-
-    fn accumulator(&self, call: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
-        self.0.accumulator(call)
-    }
-
-    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
-        AggregateOrderSensitivity::Beneficial
-    }
-
-    fn with_beneficial_ordering(
-        self: Arc<Self>,
-        _: bool,
-    ) -> Result<Option<Arc<dyn AggregateUDFImpl>>> {
-        Ok(Some(self))
     }
 }

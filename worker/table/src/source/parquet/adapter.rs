@@ -26,7 +26,7 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapterFactory};
 
 use super::footer::DISPLAY;
-use crate::plan::differences::with_unwatched_bounds;
+use crate::differences::with_unwatched_bounds;
 use crate::source::Refusal;
 use crate::types::{conform, contains, counterpart, path_to};
 

@@ -3,8 +3,8 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
-use crate::rules::followed;
-use crate::secrets::OwnCredentials;
+use super::OwnCredentials;
+use crate::links::followed;
 
 /// The variables that name files with credentials for object stores.
 const FILE_VARIABLES: [&str; 9] = [

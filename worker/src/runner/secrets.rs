@@ -1,11 +1,15 @@
-//! Hands back an attempt whose secret was removed after its grant.
+//! Gives an attempt its secrets, and hands it back if one was removed after its grant.
 //!
 //! That is not the task's fault, so it uses up no attempt. The task waits for a worker that has
 //! the secret.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio::sync::Notify;
+use vivat_files::remote::Stores;
+use vivat_files::secrets::JobSecrets;
+use vivat_shared::attempt::Work;
+use vivat_shared::notify::Notify;
 
 use super::Runner;
 use crate::held::Grant;
@@ -13,7 +17,7 @@ use crate::held::Grant;
 /// Connects the slots with the loop that announces secrets.
 #[derive(Debug, Default)]
 pub(crate) struct MissingSecrets {
-    noticed: Notify,
+    noticed: tokio::sync::Notify,
     may_hand_back: AtomicBool,
 }
 
@@ -31,6 +35,23 @@ impl MissingSecrets {
 }
 
 impl Runner {
+    /// Returns the secrets that an attempt's job names.
+    pub(crate) fn secrets(&self, grant: &Grant) -> JobSecrets {
+        // A webhook uses no secret, so a worker without them may send it.
+        if let Work::Notify { notify, .. } = &grant.work
+            && matches!(notify, Notify::Webhook { .. })
+        {
+            return JobSecrets::default();
+        }
+        let names = vivat_shared::secrets::names(&grant.spec);
+        self.secrets.for_job(names, grant.owner.clone())
+    }
+
+    /// Returns the stores as an attempt's job may reach them.
+    pub(super) fn stores(&self, grant: &Grant) -> Arc<Stores> {
+        Arc::new(self.stores.for_job(self.secrets(grant)))
+    }
+
     /// Stops an attempt and has it handed back, if a secret of its job is gone for its owner.
     pub(super) fn give_way_if_secret_is_gone(&self, grant: &Grant) {
         let missing = &self.missing_secrets;

@@ -24,8 +24,8 @@ use super::average::WatchedAverage;
 use super::kinds::Difference;
 use super::suspects::Suspects;
 use super::values;
+use crate::functions::self_sorting::sorts_itself;
 use crate::functions::whole::WHOLE;
-use crate::plan::rules::mixed_orders::sorts_itself;
 
 pub(super) const WATCH: &str = "watch";
 const DIVIDE: &str = "divide";
