@@ -274,10 +274,11 @@ pub fn hint_of(cause: &FailureCause) -> String {
     if matches!(cause, FailureCause::Refused { detail } if detail == LACKS_TABLES) {
         return "start a worker of the whole `vivat`, and retry the job".to_owned();
     }
-    if let FailureCause::InputUnreadable { path, .. } | FailureCause::OutputUnwritable { path, .. } =
-        cause
-        && is_url(path)
-    {
+    if matches!(
+        cause,
+        FailureCause::InputUnreadable { path, .. } | FailureCause::OutputUnwritable { path, .. }
+            if is_url(path)
+    ) {
         return "check the URL, and the credentials for it".to_owned();
     }
     cause.hint().to_owned()
