@@ -254,8 +254,8 @@ pub struct WorkerArgs {
     /// Maximum bytes per second to and from other workers and clients [default: no limit]
     #[arg(long, value_name = "BYTES")]
     pub bandwidth: Option<ByteSize>,
-    /// When it is told to stop, first hand what only it has to other workers, for at most this long
-    /// [default: stop within ten seconds]
+    /// When told to stop, hand what only it has to other workers, for at most this long [default:
+    /// stop within ten seconds]
     #[arg(long, value_name = "TIME")]
     pub leave_within: Option<TimeSpan>,
     /// Address to listen on for /metrics [default: none]
@@ -283,8 +283,7 @@ pub struct WorkerArgs {
     #[arg(long, value_name = "PATH,...", value_delimiter = ',')]
     pub files: Option<Vec<PathBuf>>,
     /// Networks that URLs of jobs may lead to: any, public, none, or networks like 10.1.0.0/16.
-    /// Addresses where cloud machines get their credentials are always refused [default: any; after
-    /// joining a party: public]
+    /// Cloud credential endpoints are always refused [default: any; after joining a party: public]
     #[arg(long, value_name = "NETWORK,...", value_delimiter = ',')]
     pub url_networks: Option<Vec<Networks>>,
     /// Which credentials jobs get.

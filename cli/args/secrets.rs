@@ -9,10 +9,10 @@ use vivat_files::secrets::OwnCredentials;
 /// They have no defaults here, so that `vivat dev` passes on only what was set.
 #[derive(Debug, Clone, Default, Args)]
 pub struct SecretsArgs {
-    /// Directory with a file NAME.toml for each secret that jobs may name with --secret
+    /// Directory with a file NAME.toml for each job's --secret NAME
     #[arg(long, value_name = "DIR")]
     pub secrets: Option<PathBuf>,
-    /// Whether jobs may use the worker's own keys and role for object stores [default: share]
+    /// Whether jobs get its own keys for stores [default: share]
     #[arg(long, value_name = "share|keep")]
     pub own_credentials: Option<OwnCredentials>,
 }

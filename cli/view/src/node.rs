@@ -158,7 +158,10 @@ impl<'a> Node<'a> {
             lines.push(("sandbox", text));
         }
         lines.extend(self.settings.facts());
-        lines.push(("secrets", secrets(self.secrets)));
+        let names = secrets(self.secrets);
+        if !names.is_empty() {
+            lines.push(("secrets", names));
+        }
         lines.extend(self.held_by.map(|limit| ("held by", limit.to_owned())));
         if node.drain.disk_bytes > 0 {
             let used = ByteSize(node.drain.disk_used_bytes);
