@@ -41,7 +41,6 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use vivat_client::LeaderClient;
 use vivat_engine::SegmentCompression;
 use vivat_files::remote::Stores;
@@ -61,6 +60,7 @@ use crate::held::{Grant, ShortWork, SlotKind, StartedAttempt};
 use crate::load::{self, Load};
 use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::Shuffle;
+use commit::OutputParts;
 use log::{KeptLog, SlotContext};
 pub(crate) use programs::Programs;
 use rounds::{Broadcasts, RoundEnd};
@@ -110,7 +110,7 @@ pub(crate) struct Runner {
     /// The URLs that jobs with secrets write to, for cleaning up. They are not noted on disk,
     /// because after a restart the worker would go there with its own credentials.
     secret_outputs: Mutex<HashMap<JobId, (String, Arc<Stores>)>>,
-    pub(crate) runtime: Handle,
+    pub(crate) runtime: tokio::runtime::Handle,
     slots: u32,
     pub(crate) slot_memory_bytes: usize,
     pub(crate) segment_compression: SegmentCompression,
@@ -140,7 +140,7 @@ pub(crate) struct RunnerParts {
     pub(crate) leader: LeaderClient,
     pub(crate) shuffle: Arc<Shuffle>,
     pub(crate) blocks: Blocks,
-    pub(crate) runtime: Handle,
+    pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) slots: u32,
     pub(crate) slot_memory_bytes: usize,
     pub(crate) segment_compression: SegmentCompression,
@@ -499,11 +499,7 @@ impl Runner {
                 parts,
                 blocks,
                 replaces,
-            } => self.commit(
-                grant,
-                commit::OutputParts { parts, blocks },
-                replaces.as_ref(),
-            ),
+            } => self.commit(grant, OutputParts { parts, blocks }, replaces.as_ref()),
             Work::PlanStages(work) => self.plan_stages(grant, work, slot),
             Work::Stage(work) => self.reduce(grant, None, work.output, slot),
             Work::Notify { notify, event } => self.notify(grant, notify, event, slot),
