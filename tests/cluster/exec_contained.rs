@@ -110,6 +110,20 @@ fn secrets_stay_closed_and_nothing_outside_is_written(cluster: &Cluster) {
     assert_eq!(workers(cluster), pids);
 }
 
+fn side_directory_above_the_worker_does_not_open_it(cluster: &Cluster) {
+    let script = "cat > /dev/null; worker=${PWD%%/scratch/*}; [ -d $worker/scratch ] || exit 1
+        head -c 1 all/words.txt > /dev/null && echo read words.txt
+        for name in identity identity.pem; do
+            head -c 1 $worker/$name > /dev/null 2>&1 && echo read $name
+        done
+        ls $worker/scratch > /dev/null 2>&1 && echo listed; true";
+    let side_file = format!("--side-file=all={}", cluster.path("").display());
+    assert_eq!(
+        printed(cluster, "above", script, &[&side_file]),
+        "read words.txt\n"
+    );
+}
+
 /// Uses Bash, which can open a connection without another program.
 fn only_who_may_reaches_the_network(cluster: &Cluster) {
     if !std::path::Path::new("/bin/bash").exists() {
@@ -182,6 +196,7 @@ fn who_ignores_signals_and_hides_goes_with_its_job(cluster: &Cluster, mark: &str
 fn assert_contains_all(cluster: &Cluster, name: &str) {
     let mark = format!("{name}-{}", std::process::id());
     secrets_stay_closed_and_nothing_outside_is_written(cluster);
+    side_directory_above_the_worker_does_not_open_it(cluster);
     only_who_may_reaches_the_network(cluster);
     bombs_end_as_described(cluster, &mark);
     who_ignores_signals_and_hides_goes_with_its_job(cluster, &mark);

@@ -91,7 +91,15 @@ pub(super) fn readable(confinement: &Confinement) -> Vec<PathBuf> {
     let open = confinement.reads.iter().map(|bytes| path(bytes).to_owned());
     let given = confinement.given.iter().map(|bytes| path(bytes).to_owned());
     let open = open.flat_map(|open| around(open, &closed));
-    let given = given.flat_map(|given| around(given, &confinement.secret_paths));
+    let own = confinement.closed.as_deref().map(path);
+    let given = given.flat_map(|given| {
+        // The worker keeps downloaded side files and environments in its own directory.
+        if own.is_some_and(|own| given.starts_with(own)) {
+            around(given, &confinement.secret_paths)
+        } else {
+            around(given, &closed)
+        }
+    });
     open.chain(given).collect()
 }
 
