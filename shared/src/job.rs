@@ -374,6 +374,12 @@ impl JobSpec {
         }
     }
 
+    /// Returns the inputs, and then the places of the side files.
+    pub fn inputs_and_side_files(&self) -> impl Iterator<Item = &InputPattern> {
+        let side_files = self.side_files.iter().map(|file| &file.location);
+        self.inputs.iter().chain(side_files)
+    }
+
     /// Checks every limit that can be checked without the catalogue or a file system.
     ///
     /// # Errors

@@ -168,8 +168,7 @@ fn opens_files(labels: &Labels, spec: &JobSpec, _: TaskId) -> bool {
         return true;
     };
     let open = OpenFiles::from_label(Some(label));
-    let side_files = spec.side_files.iter().map(|file| &file.location);
-    let mut inputs = spec.inputs.iter().chain(side_files);
+    let mut inputs = spec.inputs_and_side_files();
     let output = match &spec.output {
         OutputLocation::Directory { path, .. } => Some(path),
         OutputLocation::Dataset { .. } | OutputLocation::Objects { .. } => None,
@@ -191,8 +190,7 @@ fn reaches_urls(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
             Some(Notify::Command { .. }) | None => true,
         };
     }
-    let side_files = spec.side_files.iter().map(|file| &file.location);
-    let mut inputs = spec.inputs.iter().chain(side_files);
+    let mut inputs = spec.inputs_and_side_files();
     let output = match &spec.output {
         OutputLocation::Objects { url } => Some(url),
         OutputLocation::Dataset { .. } | OutputLocation::Directory { .. } => None,
@@ -210,8 +208,7 @@ fn shares_credentials(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
     {
         return true;
     }
-    let side_files = spec.side_files.iter().map(|file| &file.location);
-    let mut inputs = spec.inputs.iter().chain(side_files);
+    let mut inputs = spec.inputs_and_side_files();
     !matches!(spec.output, OutputLocation::Objects { .. })
         && !inputs.any(|input| is_in_store(&input.path))
 }

@@ -44,11 +44,8 @@ async fn note_uploads(app: &App, client: &LeaderClient, job: JobId) {
     let Ok((_, Some(spec))) = client.get_submitted_job(job).await else {
         return;
     };
-    let side_files = spec.side_files.iter().map(|file| &file.location);
     let mut datasets = spec
-        .inputs
-        .iter()
-        .chain(side_files)
+        .inputs_and_side_files()
         .filter_map(|input| input.dataset());
     if !datasets.any(|name| name.starts_with(uploads::PREFIX)) {
         return;

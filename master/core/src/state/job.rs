@@ -548,9 +548,7 @@ pub(crate) fn hosts(spec: &JobSpec) -> Vec<&HostIdentity> {
         OutputLocation::Dataset { .. } | OutputLocation::Objects { .. } => None,
     };
     let mut hosts: Vec<&HostIdentity> = spec
-        .inputs
-        .iter()
-        .chain(spec.side_files.iter().map(|file| &file.location))
+        .inputs_and_side_files()
         .map(|input| &input.visibility)
         .chain(output)
         .filter_map(|visibility| match visibility {
