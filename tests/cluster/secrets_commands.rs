@@ -199,6 +199,8 @@ fn no_job_reads_or_writes_the_folder_of_secrets() {
         let line = format!("submit --wait --max-attempts 1 word-count {arguments}");
         assert_says(&cluster, &line, &[], "the worker keeps secrets");
     }
+    let line = "submit --wait word-count shelf/keys/api.toml --output out";
+    assert_says(&cluster, line, &[], "choose another path");
     assert_eq!(below(&cluster.path(FOLDER)).len(), 1);
 
     cluster.identify_worker("other".as_ref(), "other");

@@ -12,6 +12,7 @@ use vivat_identity::IdentityError;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::features::LACKS_TABLES;
+use vivat_shared::files::CLOSED_TO_JOBS;
 use vivat_shared::ids::{DatasetId, JobId, WorkerId};
 use vivat_shared::job::{SpecError, is_url};
 use vivat_shared::joining::JoinRefusal;
@@ -280,6 +281,13 @@ pub fn hint_of(cause: &FailureCause) -> String {
             if is_url(path)
     ) {
         return "check the URL, and the credentials for it".to_owned();
+    }
+    if matches!(
+        cause,
+        FailureCause::InputUnreadable { detail, .. } | FailureCause::OutputUnwritable { detail, .. }
+            if detail.starts_with(CLOSED_TO_JOBS)
+    ) {
+        return "choose another path".to_owned();
     }
     cause.hint().to_owned()
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::CommandRules;
-use vivat_shared::files::OpenFiles;
+use vivat_shared::files::{CLOSED_TO_JOBS, OpenFiles};
 
 use crate::links::followed;
 use crate::secrets::SecretPaths;
@@ -39,9 +39,13 @@ enum Closed {
 }
 
 impl Closed {
-    fn always(detail: &str) -> Self {
-        Self::Always(detail.to_owned())
+    fn always(reason: &str) -> Self {
+        Self::Always(closed_because(reason))
     }
+}
+
+fn closed_because(reason: &str) -> String {
+    format!("{CLOSED_TO_JOBS}, because {reason}")
 }
 
 impl Rules {
@@ -97,8 +101,7 @@ impl Rules {
         })?;
         let file = open_regular(&real);
         if file.as_ref().is_some_and(has_private_key) {
-            let detail = "it contains a private key, which no job may read";
-            return Err(unreadable(detail.to_owned()));
+            return Err(unreadable(closed_because("it contains a private key")));
         }
         Ok(file)
     }
@@ -137,7 +140,7 @@ impl Rules {
         let mut closed = self.secret_paths.current();
         closed.extend(self.commands.closed.as_deref().and_then(followed));
         if followed(path).is_some_and(|real| closed.iter().any(|path| path.starts_with(&real))) {
-            return Err("the worker keeps secrets below it: choose another directory".to_owned());
+            return Err(closed_because("the worker keeps secrets below it"));
         }
         Ok(())
     }
@@ -154,9 +157,7 @@ impl Rules {
             .iter()
             .any(|secret| real.starts_with(secret))
         {
-            return Err(Closed::always(
-                "the worker keeps secrets there, which no job may open",
-            ));
+            return Err(Closed::always("the worker keeps secrets there"));
         }
 
         let mut way = vec![real.to_owned()];
@@ -168,7 +169,7 @@ impl Rules {
             .any(|step| step.starts_with(PROCESSES) || own.is_some_and(|own| step.starts_with(own)))
         {
             return Err(Closed::always(
-                "the worker keeps secrets, so no path may lead through /proc or its own directory",
+                "the worker keeps secrets, and the path leads through /proc or its own directory",
             ));
         }
         Ok(())

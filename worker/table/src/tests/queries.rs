@@ -277,6 +277,7 @@ fn statements_that_write_or_are_too_large_are_refused() {
     // Only a client takes `copy`, so that it has the rights of `--output`.
     assert!(crate::sql::check("copy (select 1) to 'out.csv'").is_err());
     files.refuses("select a into x from 't.csv'", "not supported");
+    files.refuses("create secret (type s3, key_id abc)", "--secret");
     files.refuses(
         &format!("select 1{}", "+1".repeat(1_000)),
         "nested too deeply",
