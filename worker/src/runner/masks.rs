@@ -3,6 +3,7 @@
 //! A replaced value stays masked until the job ends: it may be valid still, and be in a record.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -19,12 +20,20 @@ const JOBS_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct MasksOfJobs(Mutex<Vec<(JobId, Arc<Mutex<Masks>>)>>);
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Masks {
+    /// What the latest command got. Most commands get the same, which is masked already.
+    latest: BTreeMap<String, String>,
     /// The values that commands have got.
     commands: Mask,
     /// Also the keys for object stores, which a server may quote in an error.
     failures: Mask,
+}
+
+impl fmt::Debug for Masks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Masks").finish_non_exhaustive()
+    }
 }
 
 impl MasksOfJobs {
@@ -67,8 +76,11 @@ impl MaskedSecrets {
             .variables()
             .map_err(|error| error.to_string())?;
         let mut masks = self.masks.lock();
-        masks.commands.add(&variables);
-        masks.failures.add(&variables);
+        if masks.latest != variables {
+            masks.commands.add(&variables);
+            masks.failures.add(&variables);
+            masks.latest.clone_from(&variables);
+        }
         Ok(variables)
     }
 
