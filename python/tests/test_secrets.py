@@ -92,6 +92,16 @@ def test_job_that_holds_the_value_is_refused(token: str, monkeypatch: pytest.Mon
         assert vivat.items([header, url]).count(secret="OTHER") == 2
 
 
+@pytest.mark.parametrize(
+    ("written", "value"),
+    [(r'"a\"b\\{}"', 'a"b\\{}'), ('"""\nfirst\n{}\n"""', "first\n{}"), ("'\"{}'", '"{}')],
+)
+def test_value_is_found_in_every_spelling_of_toml(token: str, written: str, value: str) -> None:
+    Path("db.toml").write_text(f'[env]\n"PHRASE" = {written.format(token)}')
+    with pytest.raises(vivat.UsageError, match="hold the value of PHRASE"):
+        vivat.items([value.format(token)]).collect(secret="db")
+
+
 def test_variable_of_a_module_stays_behind_and_a_new_value_spoils_no_reuse(
     token: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

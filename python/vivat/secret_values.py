@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 import warnings
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -24,8 +25,6 @@ _CREDENTIAL = re.compile(r"(TOKEN|SECRET|PASS(WORD|WD)?|KEY|DSN)$", re.IGNORECAS
 _PASSWORD_IN_URL = re.compile(r"://[^/@]*:[^/@]+@")
 # Workers do not mask these either.
 _PLACE = re.compile(r"(^|_)(REGION|ENDPOINT|ENDPOINT_URL|HOST|PORT)$", re.IGNORECASE)
-# Python has no parser of TOML before 3.11.
-_TOML_TEXT = re.compile(r"""(\w+)\s*=\s*["']([^"'\n]+)""")
 
 
 def own_values(options: Mapping[str, Any]) -> dict[str, str] | None:
@@ -48,13 +47,25 @@ def _in_file(name: str) -> dict[str, str]:
             text = path.read_text("utf-8")
             if path.suffix != ".toml":
                 return {path.name: text.strip()}
-            pairs = _TOML_TEXT.findall(text)
-            return {key: value for key, value in pairs if not _is_public(key, value)}
+            return _in_toml(text)
     return {}
 
 
+def _in_toml(text: str) -> dict[str, str]:
+    if sys.version_info >= (3, 11):
+        import tomllib
+    else:
+        import tomli as tomllib
+
+    variables = tomllib.loads(text).get("env")
+    if not isinstance(variables, dict):
+        return {}
+    values = {name: str(value).strip() for name, value in variables.items()}
+    return {name: value for name, value in values.items() if not _is_public(name, value)}
+
+
 def _is_public(name: str, value: str) -> bool:
-    return name == "owners" or bool(_PLACE.search(name) and not re.search("[@?]", value))
+    return bool(_PLACE.search(name) and not re.search("[@?]", value))
 
 
 def _is_credential(name: str, value: str) -> bool:
