@@ -39,7 +39,7 @@ enum Closed {
 }
 
 impl Closed {
-    fn always(reason: &str) -> Self {
+    fn because(reason: &str) -> Self {
         Self::Always(closed_because(reason))
     }
 }
@@ -157,7 +157,7 @@ impl Rules {
             .iter()
             .any(|secret| real.starts_with(secret))
         {
-            return Err(Closed::always("the worker keeps secrets there"));
+            return Err(Closed::because("the worker keeps secrets there"));
         }
 
         let mut way = vec![real.to_owned()];
@@ -168,7 +168,7 @@ impl Rules {
             .iter()
             .any(|step| step.starts_with(PROCESSES) || own.is_some_and(|own| step.starts_with(own)))
         {
-            return Err(Closed::always(
+            return Err(Closed::because(
                 "the worker keeps secrets, and the path leads through /proc or its own directory",
             ));
         }
@@ -178,14 +178,15 @@ impl Rules {
     /// Returns the real path, without links, if it is open to jobs. The file need not exist: an
     /// error for missing files would tell jobs which closed files exist.
     fn opened(&self, path: &Path) -> Result<PathBuf, Closed> {
-        let real = followed(path)
-            .ok_or_else(|| Closed::always("it leads through directories that do not exist"))?;
+        let real = followed(path).ok_or_else(|| {
+            Closed::Always("it leads through directories that do not exist".to_owned())
+        })?;
         let closed = self.commands.closed.as_deref().and_then(followed);
         if closed
             .as_ref()
             .is_some_and(|closed| real.starts_with(closed))
         {
-            return Err(Closed::always("it belongs to the worker"));
+            return Err(Closed::because("it belongs to the worker"));
         }
         self.check_secrets(path, &real, closed.as_deref())?;
         let mut open = self.files.paths().iter().filter_map(|path| followed(path));

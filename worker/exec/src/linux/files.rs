@@ -229,13 +229,16 @@ fn around(open: PathBuf, closed: &[PathBuf]) -> Vec<PathBuf> {
         return vec![open];
     }
     let (mut allowed, mut entered) = (Vec::new(), BTreeSet::new());
-    let mut pending = vec![open];
+    let Ok(top) = std::fs::canonicalize(open) else {
+        return allowed;
+    };
+    let mut pending = vec![top.clone()];
     while let Some(next) = pending.pop() {
         // The kernel follows links, and any of these paths may be one.
         let Ok(real) = std::fs::canonicalize(next) else {
             continue;
         };
-        if closed.iter().any(|closed| real.starts_with(closed)) {
+        if !real.starts_with(&top) || closed.iter().any(|closed| real.starts_with(closed)) {
             continue;
         }
         if !closed.iter().any(|closed| closed.starts_with(&real)) {
@@ -275,7 +278,7 @@ mod tests {
         for name in ["lib", "vivat/worker/blocks", "vivat/notes", "other", "keys"] {
             std::fs::create_dir_all(root.join(name)).unwrap();
         }
-        for (link, target) in [("to-keys", "keys"), ("vivat/up", "..")] {
+        for (link, target) in [("to-keys", "keys"), ("vivat/up", ".."), ("out", "/etc")] {
             std::os::unix::fs::symlink(target, root.join(link)).unwrap();
         }
         let closed = [root.join("vivat/worker"), root.join("keys")];
