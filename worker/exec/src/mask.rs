@@ -3,12 +3,14 @@
 //! Logs are handled line by line, so each line of a value is masked by itself. A text must be
 //! masked before it is shortened. This prevents accidents: code can still print another form.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
 use memchr::memmem;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use vivat_mapreduce::Host;
 
 const REPLACEMENT: &[u8] = b"***";
@@ -21,6 +23,18 @@ const ELLIPSIS: &[u8] = b"...";
 const EARLIER_MAX: usize = 256;
 /// How the names of variables end that only say where a service is. Errors need their values.
 const PLACES: [&str; 5] = ["REGION", "ENDPOINT", "ENDPOINT_URL", "HOST", "PORT"];
+/// What most libraries encode in a URL.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+const ENCODED_BY_JAVASCRIPT: &AsciiSet = &ENCODED
+    .remove(b'!')
+    .remove(b'*')
+    .remove(b'\'')
+    .remove(b'(')
+    .remove(b')');
 
 /// The texts to hide, the newest first. Clones are cheap.
 #[derive(Clone, Default)]
@@ -52,10 +66,14 @@ impl Mask {
             .filter(|(name, value)| !is_harmless(name, value))
             .flat_map(|(_, value)| value.split(['\n', '\r']))
             .map(str::trim)
-            .flat_map(|line| [Some(line), password_in_url(line)])
+            .flat_map(|line| {
+                let password = password_in_url(line);
+                let decoded = password.map(|text| percent_decode_str(text).decode_utf8_lossy());
+                [Some(line.into()), password.map(Cow::from), decoded]
+            })
             .flatten()
             .filter(|line| line.len() >= VALUE_BYTES_MIN)
-            .flat_map(spellings)
+            .flat_map(|line| spellings(&line))
             .collect();
         let earlier = self
             .texts
@@ -146,7 +164,7 @@ fn password_in_url(value: &str) -> Option<&str> {
 }
 
 /// Returns a value as it is, and as tracebacks, JSON and URLs have it.
-fn spellings(value: &str) -> [String; 9] {
+fn spellings(value: &str) -> [String; 12] {
     let escaped = value.replace('\\', r"\\").replace('\t', r"\t");
     let json = escaped.replace('"', "\\\"");
     let mut ascii_json = String::new();
@@ -157,24 +175,25 @@ fn spellings(value: &str) -> [String; 9] {
         }
     }
 
-    let mut encoded = String::new();
-    for byte in value.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            encoded.push(byte.into());
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
+    let python_bytes = value
+        .as_bytes()
+        .escape_ascii()
+        .to_string()
+        .replace("\\\"", "\"");
+    let encoded = utf8_percent_encode(value, ENCODED).to_string();
     [
         value.to_owned(),
         escaped.replace('\'', r"\'"),
         escaped,
+        python_bytes.replace(r"\'", "'"),
+        python_bytes,
         json.replace('/', r"\/"),
         json,
         ascii_json,
         encoded.replace("%2F", "/"),
         encoded.replace("%20", "+"),
         encoded,
+        utf8_percent_encode(value, ENCODED_BY_JAVASCRIPT).to_string(),
     ]
 }
 
@@ -214,14 +233,17 @@ mod tests {
 
     #[test]
     fn escaped_values_and_passwords_of_urls_are_masked() {
-        let mask = mask(&[("A", r#"a\b"c'/ é"#), ("B", "db://me:sesame@host/a@b")]);
+        let mask = mask(&[("A", r#"a\b"c'/ é"#), ("B", "db://me:s%40same@host/a@b")]);
         for spelling in [
             r#"a\\b"c\'/ é"#,
             r#"a\\b\"c'/ é"#,
             r#"a\\b\"c'/ \u00e9"#,
             "a%5Cb%22c%27/%20%C3%A9",
             "a%5Cb%22c%27%2F+%C3%A9",
-            "sesame",
+            "a%5Cb%22c'%2F%20%C3%A9",
+            r#"a\\b"c\'/ \xc3\xa9"#,
+            "s%40same",
+            "s@same",
         ] {
             assert_eq!(mask.text(spelling), "***");
         }
