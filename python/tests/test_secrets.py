@@ -19,6 +19,7 @@ from distant_store import DistantStore
 import vivat
 from vivat.command import binary
 from vivat.packing import pack
+from vivat.secret_values import own_values
 
 
 @pytest.fixture(autouse=True)
@@ -98,8 +99,15 @@ def test_job_that_holds_the_value_is_refused(token: str, monkeypatch: pytest.Mon
 )
 def test_value_is_found_in_every_spelling_of_toml(token: str, written: str, value: str) -> None:
     Path("db.toml").write_text(f'[env]\n"PHRASE" = {written.format(token)}')
-    with pytest.raises(vivat.UsageError, match="hold the value of PHRASE"):
-        vivat.items([value.format(token)]).collect(secret="db")
+    for held in (value.format(token), repr(value.format(token))):
+        with pytest.raises(vivat.UsageError, match="hold the value of PHRASE"):
+            vivat.items([held]).collect(secret="db")
+
+
+def test_file_that_python_cannot_parse_gets_a_warning() -> None:
+    Path("db.toml").write_text("[env")
+    with pytest.warns(match="not searched for the values of db.toml"):
+        assert own_values({"secret": "db"}) == {}
 
 
 def test_variable_of_a_module_stays_behind_and_a_new_value_spoils_no_reuse(

@@ -6,6 +6,7 @@ know the variables of a cluster's secret, so the script's other credentials get 
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import sys
@@ -47,17 +48,23 @@ def _in_file(name: str) -> dict[str, str]:
             text = path.read_text("utf-8")
             if path.suffix != ".toml":
                 return {path.name: text.strip()}
-            return _in_toml(text)
+            return _in_toml(path, text)
     return {}
 
 
-def _in_toml(text: str) -> dict[str, str]:
+def _in_toml(path: Path, text: str) -> dict[str, str]:
     if sys.version_info >= (3, 11):
         import tomllib
     else:
         import tomli as tomllib
 
-    variables = tomllib.loads(text).get("env")
+    try:
+        variables = tomllib.loads(text).get("env")
+    except tomllib.TOMLDecodeError:
+        # The command line also takes TOML 1.1. The parser's message could quote a value.
+        remark = f"the job was not searched for the values of {path}: write that file in TOML 1.0"
+        warnings.warn(Remark(remark, "plain-secret"), stacklevel=user_depth())
+        return {}
     if not isinstance(variables, dict):
         return {}
     values = {name: str(value).strip() for name, value in variables.items()}
@@ -72,11 +79,18 @@ def _is_credential(name: str, value: str) -> bool:
     return bool(_CREDENTIAL.search(name) or _PASSWORD_IN_URL.search(value))
 
 
+def _spellings(value: str) -> set[str]:
+    """Returns a value as it is, and as a literal in source code has it."""
+    if len(os.fsencode(value)) < _SEARCHED_BYTES_MIN:
+        return set()
+    return {value, repr(value)[1:-1], json.dumps(value, ensure_ascii=False)[1:-1]}
+
+
 def masked(line: str, values: Mapping[str, str]) -> str:
     """Returns a line of the script, which travels for tracebacks, without these values."""
     for value in values.values():
-        if len(value) >= _SEARCHED_BYTES_MIN:
-            line = line.replace(value, "***")
+        for spelling in _spellings(value):
+            line = line.replace(spelling, "***")
     return line
 
 
@@ -85,8 +99,7 @@ def check_contents(contents: Iterable[bytes], values: Mapping[str, str]) -> None
     others = {name: value for name, value in os.environ.items() if _is_credential(name, value)}
     contents = list(contents)
     for name, value in [*values.items(), *others.items()]:
-        encoded = os.fsencode(value)
-        if len(encoded) < _SEARCHED_BYTES_MIN or not any(encoded in file for file in contents):
+        if not any(os.fsencode(text) in file for text in _spellings(value) for file in contents):
             continue
         problem = f"the job's functions, modules or items hold the value of {name}"
         advice = f'read os.environ["{name}"] inside the function'
