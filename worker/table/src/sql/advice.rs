@@ -11,6 +11,7 @@ pub(super) const FORMAT: &str = "--output-format chooses the format";
 pub(super) const WRITE: &str =
     "write copy (query) to 'file', or add --output; --parts-format delta --append adds rows";
 pub(super) const DELTA: &str = "run the query with --output FOLDER --parts-format delta";
+pub(super) const KEYS: &str = "put the keys into a file, and name it with --secret";
 pub(super) const ASOF: &str = "write `a asof join b match_condition (a.t >= b.t) on a.k = b.k`";
 
 /// Tokens that the parser rejects, the name of that syntax, and what works.

@@ -54,10 +54,7 @@ pub(in crate::sql) fn kind_of(tree: &mut Statement) -> Result<Kind> {
             Ok(Kind::Query)
         }
         Statement::CreateView(view) => create_view(view),
-        Statement::CreateSecret { .. } => Err(Refusal::unsupported(
-            "create secret",
-            "put the keys into a file, and name it with --secret",
-        )),
+        Statement::CreateSecret { .. } => Err(Refusal::unsupported("create secret", advice::KEYS)),
         Statement::Drop {
             object_type: ObjectType::View,
             if_exists,
