@@ -138,6 +138,18 @@ def test_helper_jobs_and_own_looks_use_the_callers_secret(token: str, store: Dis
     assert len(table.records()) == 2
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems ignore SSL_CERT_FILE")
+def test_machine_without_ca_certificates_blames_neither_secret_nor_server(
+    store: DistantStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in {**store.environment(), "SSL_CERT_FILE": os.devnull}.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.delenv("SSL_CERT_DIR", raising=False)
+    page = f"{environ['AWS_ENDPOINT_URL']}/b/in.csv"
+    for words in ([page], ["s3://b/in.csv"], ["s3://b/in.csv", "--secret=keys/lake.toml"]):
+        assert "no CA certificates" in run("run", "sort", "--max-attempts=1", *words, code=1)
+
+
 def test_cluster_has_the_values_and_its_client_only_names(
     store: DistantStore, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -168,10 +168,7 @@ impl Clients {
         check_url(&location.bucket, &self.networks).map_err(|closed| RemoteError::from(&closed))?;
         install_cryptography();
         let store = match secret {
-            Some(secret) => self.make_for_secret(location, secret).map_err(|problem| {
-                let detail = format!("cannot use the secret `{}`: {problem}", secret.name);
-                RemoteError::Refused { detail }
-            })?,
+            Some(secret) => self.make_for_secret(location, secret)?,
             None => self.make(location, None)?,
         };
 
@@ -198,11 +195,20 @@ impl Clients {
         (cached.secret.as_ref() == secret).then(|| cached.store.clone())
     }
 
-    fn make_for_secret(&self, location: &Location, secret: &Secret) -> Result<Store, String> {
-        let variables = settings::from_secret(location.scheme, &secret.env)?;
-        self.make(location, Some(&variables)).map_err(|_| {
+    fn make_for_secret(&self, location: &Location, secret: &Secret) -> Result<Store, RemoteError> {
+        let refused = |problem: String| RemoteError::Refused {
+            detail: format!("cannot use the secret `{}`: {problem}", secret.name),
+        };
+        let variables = settings::from_secret(location.scheme, &secret.env).map_err(refused)?;
+        self.make(location, Some(&variables)).map_err(|error| {
+            if error == RemoteError::no_certificates() {
+                return error;
+            }
             let names: Vec<&str> = variables.keys().map(String::as_str).collect();
-            format!("a value has the wrong form: check {}", names.join(", "))
+            refused(format!(
+                "a value has the wrong form: check {}",
+                names.join(", ")
+            ))
         })
     }
 

@@ -85,6 +85,7 @@ impl From<object_store::Error> for RemoteError {
                 detail: "the worker's settings for this store cannot be used".to_owned(),
             },
             _ if let Some(own) = told_by::<Self>(&error) => own.clone(),
+            _ if told_by(&error).is_some_and(lacks_certificates) => Self::no_certificates(),
             _ => match (told_by::<Closed>(&error), transport(&error)) {
                 (Some(closed), _) => closed.into(),
                 (None, Some(what)) => Self::Temporary {
@@ -130,6 +131,7 @@ impl RemoteError {
     pub(super) fn of_request(error: &reqwest::Error) -> Self {
         let detail = match told_by::<Closed>(error) {
             Some(closed) => return closed.into(),
+            None if lacks_certificates(error) => return Self::no_certificates(),
             None if error.is_connect() => "cannot connect to the server",
             None => "the connection to the server broke",
         };
@@ -152,6 +154,15 @@ impl RemoteError {
         answer.error()
     }
 
+    /// Temporary, because another worker may have them.
+    pub(super) fn no_certificates() -> Self {
+        Self::Temporary {
+            detail: "this machine has no CA certificates, which all URLs need: install \
+                     ca-certificates, or set SSL_CERT_FILE"
+                .to_owned(),
+        }
+    }
+
     pub(super) fn late() -> Self {
         Self::Temporary {
             detail: "the server did not answer in time".to_owned(),
@@ -163,6 +174,11 @@ impl RemoteError {
             detail: "the server stopped in the middle".to_owned(),
         }
     }
+}
+
+/// Loading the system's certificates is the only part of TLS that can fail while a client is made.
+fn lacks_certificates(error: &reqwest::Error) -> bool {
+    error.is_builder() && told_by::<rustls::Error>(error).is_some()
 }
 
 /// Describes a transport error. Returns `None` for any other error.
