@@ -241,6 +241,8 @@ class Lake:
     def __init__(self) -> None:
         self.state = State()
         self.versions: dict[int, tuple[Row, ...]] = {}
+        # The version that was the newest when weeks last passed.
+        self.aged = -1
         self.faults = 0
 
     def has_new_version(self) -> bool:
@@ -254,6 +256,11 @@ class Lake:
         self.state = state
         if operation.ends_retention:
             self.versions = {newest: state.rows}
+        if operation.action is let_weeks_pass:
+            self.aged = newest
+        elif callable(operation.action) and self.aged < newest:
+            # A commit of deltalake deletes old log files, even of a version that was just replaced.
+            self.versions.pop(self.aged, None)
         for version, rows in self.versions.items():
             assert rows_of(version) == rows, f"version {version} of {newest}"
 
