@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::harness::{command_of, describe, parse};
 use crate::options::Options;
+use crate::scale::Scaled;
 use crate::width::{self, SLOTS, Side};
 use crate::workloads::{Check, MODULE};
 
@@ -18,6 +19,8 @@ const FLOW_JOB: &str = "python-group";
 const JOBS: [&str; 4] = ["word-count", "sort", "join", FLOW_JOB];
 /// A line of the tables that are joined has this size.
 const LINE_BYTES: u64 = 100;
+/// Each reducer of the flow starts an interpreter, however small the input is.
+const WIDE_REDUCERS: Scaled<usize> = Scaled::new(SLOTS, 16);
 
 struct Bench {
     binary: PathBuf,
@@ -153,7 +156,7 @@ impl Bench {
             let split_bytes = self.input_bytes.div_ceil(SLOTS as u64).max(64 << 10);
             command.args([
                 format!("--split-size={split_bytes}"),
-                format!("--reducers={SLOTS}"),
+                format!("--reducers={}", WIDE_REDUCERS.get()),
             ]);
         }
         parse(&succeed(&mut command))
