@@ -66,7 +66,7 @@ impl Level {
     pub const V0_3: Self = Self(2);
     /// What release 0.4.0 added.
     pub const V0_4: Self = Self(3);
-    /// What release 0.5.0 adds.
+    /// What release 0.5.0 added.
     pub const V0_5: Self = Self(4);
 
     /// The newest level that this program reads and writes.
