@@ -57,6 +57,7 @@
 //! }
 //! ```
 
+#![warn(missing_docs)]
 #![cfg_attr(
     lite,
     expect(dead_code, reason = "only the command `sql` uses some of the code")

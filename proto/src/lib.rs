@@ -6,12 +6,11 @@ pub mod rules;
 
 /// Messages between clients, workers and masters, and among workers.
 #[expect(
-    missing_docs,
     unused_qualifications,
     clippy::allow_attributes,
     clippy::allow_attributes_without_reason,
     clippy::too_many_lines,
-    reason = "generated; the comments are in the .proto files"
+    reason = "generated"
 )]
 pub mod v1 {
     tonic::include_proto!("vivat.v1");
@@ -21,12 +20,11 @@ pub mod v1 {
 pub mod raft {
     /// Version 1.
     #[expect(
-        missing_docs,
         unused_qualifications,
         clippy::allow_attributes,
         clippy::allow_attributes_without_reason,
         clippy::too_many_lines,
-        reason = "generated; the comments are in the .proto files"
+        reason = "generated"
     )]
     pub mod v1 {
         tonic::include_proto!("vivat.raft.v1");

@@ -37,7 +37,6 @@ impl AttemptEnd {
 
 /// Why an attempt was killed. The log has these, so a new one needs a new level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, prost::Enumeration)]
-#[expect(missing_docs, reason = "`word_and_text` describes each")]
 pub enum KillReason {
     Unknown = 0,
     Overtaken = 1,

@@ -7,6 +7,8 @@
 //!
 //! This crate doesn't interpret jobs. It sends messages and converts them to domain types.
 
+#![warn(missing_docs)]
+
 mod backoff;
 mod channels;
 mod cluster;

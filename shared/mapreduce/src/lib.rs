@@ -71,6 +71,8 @@
 //! }
 //! ```
 
+#![warn(missing_docs)]
+
 mod attempt;
 mod close;
 mod coded;

@@ -4,7 +4,6 @@ use vivat_mapreduce::edits;
 
 /// A function of expressions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the manual describes the language")]
 pub enum Function {
     Abs,
     Sqrt,

@@ -9,7 +9,6 @@ use crate::tables::table::number::Number;
 
 /// A part of an expression. A column is an index into the expression's list of names.
 #[derive(Debug, Clone)]
-#[expect(missing_docs, reason = "the manual describes the language")]
 pub enum Node {
     Column(usize),
     Number(Number),
@@ -38,7 +37,6 @@ pub enum Node {
 
 /// An arithmetic operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the manual describes the language")]
 pub enum Sign {
     Plus,
     Minus,
@@ -66,7 +64,6 @@ impl Sign {
 
 /// A comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the manual describes the language")]
 pub enum Relation {
     Equal,
     Unequal,

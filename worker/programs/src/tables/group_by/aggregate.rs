@@ -17,7 +17,6 @@ use crate::tables::table::total::{Total, variance};
 
 /// The function that is applied to a column.
 #[derive(Debug, Clone, Copy, PartialEq)]
-#[expect(missing_docs, reason = "the manual describes each")]
 pub enum Function {
     Count,
     Sum,
