@@ -1,6 +1,7 @@
 //! Requests to the leader about datasets, using domain types.
 
 use std::collections::HashMap;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -9,6 +10,7 @@ use vivat_proto::convert::job::format_from_wire;
 use vivat_proto::convert::view::{owner_from_wire, shared_from_wire};
 use vivat_proto::error::required;
 use vivat_proto::v1;
+use vivat_proto::v1::mark_temporary_request::What;
 use vivat_shared::dataset::{
     BlockSummary, DatasetFile, DatasetSpec, Holder, ReplicatedBlock, Shape,
 };
@@ -16,6 +18,7 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::{DatasetId, JobId, WorkerId};
 use vivat_shared::job::{HostIdentity, InputFormat};
 use vivat_shared::limits::BLOCKS_LISTED_MAX;
+use vivat_shared::logs::log_dataset;
 use vivat_shared::sharing::SharedWith;
 
 use crate::error::ClientError;
@@ -404,6 +407,89 @@ impl LeaderClient {
             when_unread,
         };
         gone(self.ask(Data::remove_dataset, request).await)
+    }
+
+    /// Marks a dataset as an upload: it goes when the jobs that read it have succeeded or are
+    /// forgotten. Until a job reads it, repeat the call within [`Opened::idle_ms`]. Returns
+    /// false if the masters are too old for that.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`LeaderClient::call`]. The leader may refuse with `UnknownDataset`.
+    pub async fn mark_upload(&self, dataset: DatasetId) -> Result<bool, ClientError> {
+        self.mark(What::Upload(dataset.0)).await
+    }
+
+    /// Sets whether a job's result is removed after three days. Older masters keep it.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`LeaderClient::call`]. The leader may refuse with `UnknownJob`.
+    pub async fn mark_result(&self, job: JobId, is_temporary: bool) -> Result<(), ClientError> {
+        let what = if is_temporary {
+            What::FetchedJob
+        } else {
+            What::KeptJob
+        };
+        self.mark(what(job.0)).await.map(drop)
+    }
+
+    async fn mark(&self, what: What) -> Result<bool, ClientError> {
+        let request = v1::MarkTemporaryRequest { what: Some(what) };
+        let answer = self.ask(Data::mark_temporary, request).await;
+        match answer.map_err(|error| error.or_too_old("has no temporary datasets")) {
+            Ok(_) => Ok(true),
+            Err(error) if error.is_refused_with(tonic::Code::FailedPrecondition) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the id ranges that may contain forgotten datasets. Leaders of release 0.1.0 don't
+    /// report them.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`LeaderClient::call`].
+    pub async fn forgotten_datasets(&self) -> Result<Vec<RangeInclusive<DatasetId>>, ClientError> {
+        let message = v1::ListDatasetsRequest {
+            after: String::new(),
+            limit: 1,
+        };
+        let answer = self.ask(Data::list_datasets, message).await?;
+        let ranges = answer.forgotten.into_iter();
+        let ranges = ranges.map(|range| DatasetId(range.first)..=DatasetId(range.last));
+        Ok(ranges.collect())
+    }
+
+    /// Lets the workers delete the blocks of forgotten datasets, up to this id.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`LeaderClient::call`]. Refused while a master runs an older release.
+    pub async fn remove_forgotten(&self, until: DatasetId) -> Result<(), ClientError> {
+        let message = v1::RemoveForgottenRequest { until: until.0 };
+        let removed = self.ask(Data::remove_forgotten, message);
+        removed
+            .await
+            .map_err(|error| error.or_too_old("cannot remove forgotten datasets"))?;
+        Ok(())
+    }
+
+    /// Returns the ticket with which a client reads the logs of a job; empty if the cluster runs
+    /// without certificates.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`LeaderClient::call`]. A leader of an older release refuses with
+    /// `UnknownDataset` if no attempt has left a log yet.
+    pub async fn log_ticket(&self, job: JobId) -> Result<Bytes, ClientError> {
+        let message = v1::ListBlocksRequest {
+            dataset: log_dataset(job).0,
+            first: 0,
+            limit: 1,
+        };
+        let answer = self.ask(Data::list_blocks, message).await?;
+        Ok(answer.ticket)
     }
 }
 

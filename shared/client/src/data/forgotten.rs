@@ -7,7 +7,6 @@ use std::ops::RangeInclusive;
 
 use futures_util::future::join_all;
 use serde::Serialize;
-use vivat_proto::v1;
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{DatasetId, WorkerId};
 
@@ -15,7 +14,6 @@ use super::audit::Auditor;
 use super::workers::Workers;
 use crate::error::ClientError;
 use crate::leader::LeaderClient;
-use crate::services::Data;
 
 /// How many copies of blocks a worker has, and their size.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -87,38 +85,5 @@ pub(super) fn add_forgotten<'a>(
         let sum = sums.entry(worker).or_default();
         sum.copies += 1;
         sum.bytes += block.bytes;
-    }
-}
-
-impl LeaderClient {
-    /// Returns the id ranges that may contain forgotten datasets. Leaders of release 0.1.0 don't
-    /// report them.
-    ///
-    /// # Errors
-    ///
-    /// The same as [`LeaderClient::call`].
-    pub async fn forgotten_datasets(&self) -> Result<Vec<RangeInclusive<DatasetId>>, ClientError> {
-        let message = v1::ListDatasetsRequest {
-            after: String::new(),
-            limit: 1,
-        };
-        let answer = self.ask(Data::list_datasets, message).await?;
-        let ranges = answer.forgotten.into_iter();
-        let ranges = ranges.map(|range| DatasetId(range.first)..=DatasetId(range.last));
-        Ok(ranges.collect())
-    }
-
-    /// Lets the workers delete the blocks of forgotten datasets, up to this id.
-    ///
-    /// # Errors
-    ///
-    /// The same as [`LeaderClient::call`]. Refused while a master runs an older release.
-    pub async fn remove_forgotten(&self, until: DatasetId) -> Result<(), ClientError> {
-        let message = v1::RemoveForgottenRequest { until: until.0 };
-        let removed = self.ask(Data::remove_forgotten, message);
-        removed
-            .await
-            .map_err(|error| error.or_too_old("cannot remove forgotten datasets"))?;
-        Ok(())
     }
 }

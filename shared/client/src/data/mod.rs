@@ -20,7 +20,6 @@ mod read;
 mod running_log;
 mod send;
 mod stream;
-mod temporary;
 mod values;
 mod workers;
 

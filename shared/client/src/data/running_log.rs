@@ -10,36 +10,15 @@ use bytes::Bytes;
 use tonic::{Response, Status};
 use vivat_proto::v1;
 use vivat_shared::dataset::Holder;
-use vivat_shared::ids::{AttemptId, JobId};
-use vivat_shared::logs::{log_dataset, running_log_block};
+use vivat_shared::ids::AttemptId;
+use vivat_shared::logs::running_log_block;
 
 use super::Workers;
 use super::error::BlockProblem;
-use crate::error::ClientError;
-use crate::leader::LeaderClient;
-use crate::services::{Data, timed};
+use crate::services::timed;
 
 /// Time limit for a worker, which has the text in memory.
 const TIMEOUT: Duration = Duration::from_secs(2);
-
-impl LeaderClient {
-    /// Returns the ticket with which a client reads the logs of a job; empty if the cluster runs
-    /// without certificates.
-    ///
-    /// # Errors
-    ///
-    /// The same as [`LeaderClient::call`]. A leader of an older release refuses with
-    /// `UnknownDataset` if no attempt has left a log yet.
-    pub async fn log_ticket(&self, job: JobId) -> Result<Bytes, ClientError> {
-        let message = v1::ListBlocksRequest {
-            dataset: log_dataset(job).0,
-            first: 0,
-            limit: 1,
-        };
-        let answer = self.ask(Data::list_blocks, message).await?;
-        Ok(answer.ticket)
-    }
-}
 
 impl Workers {
     /// Returns the end of what a running attempt has written so far.
