@@ -117,7 +117,7 @@ fn group_by_over_parquet_that_an_older_release_has_begun_is_finished() {
 
 #[test]
 fn query_that_an_older_release_left_between_two_stages_is_finished() {
-    for name in ["query-0.3.0", "query-0.4.0"] {
+    for name in ["query-0.3.0", "query-0.4.0", "query-0.5.0"] {
         let cluster = resume(fixture(name));
         cluster.await_success("job-1");
         let expected = "rest,total\n0,1501500\n1,1499500\n2,1500500\n";
@@ -144,21 +144,25 @@ fn move_ledger(path: &Path, folder: &Path) {
     let (ledger, checksum) = rest.rsplit_once(r#","crc32c":"#).expect("and a checksum");
     assert_eq!(checksum, format!("{}}}", crc32c::crc32c(ledger.as_bytes())));
 
-    let recorded = regex::Regex::new(r#"/[^"]*/raw/"#).expect("it is valid");
-    let moved = recorded.replace_all(ledger, format!("{}/raw/", folder.display()));
+    let regex = |pattern: &str| regex::Regex::new(pattern).expect("it is valid");
+    let raw = format!("{}/raw/", folder.display());
+    // The key of a source has `#` for each number that may be part of a date.
+    let undated = regex("([/=])[0-9]+|[0-9]{2,}").replace_all(&raw, "${1}#");
+    let moved = regex(r#""/[^"]*/raw/"#).replace_all(ledger, format!("\"{raw}"));
+    let moved = regex(r#""raw=/[^"]*/raw/"#).replace_all(&moved, format!("\"raw={undated}"));
     let checksum = crc32c::crc32c(moved.as_bytes());
     let text = format!(r#"{head}"ledger":{moved},"crc32c":{checksum}}}"#);
     fs::write(path, text).expect("the test owns it");
 }
 
-#[test]
-fn load_goes_on_from_the_ledgers_of_an_older_release() {
-    let dir = copy_with_times("delta-0.4.0");
+/// Adds a file to the input of a recorded load, runs the load again, and returns the table's rows.
+fn load_another_file(name: &str, text: &str, query: &str) -> String {
+    let dir = copy_with_times(name);
     let folder = dir.path().canonicalize().expect("it exists");
     for ledger in files::below(&folder.join("table/_vivat/loads")) {
         move_ledger(&ledger, &folder);
     }
-    each::write(&folder, "raw/3.csv", "id,shop\n3,south\n");
+    each::write(&folder, "raw/new.csv", text);
     let sql = |flags: &str, query: &str| {
         let output = crate::harness::vivat(
             &folder,
@@ -171,12 +175,25 @@ fn load_goes_on_from_the_ledgers_of_an_older_release() {
 
     sql(
         "sql --table raw=raw --only-new raw --output table --parts-format delta --append",
-        "from raw",
+        query,
     );
-    assert_eq!(
-        sql("sql", "from 'table' order by id"),
-        "id,shop\n1,north\n2,north\n3,south\n"
-    );
+    sql("sql", "from 'table' order by 1")
+}
+
+#[test]
+fn load_goes_on_from_the_ledgers_of_an_older_release() {
+    for name in ["delta-0.4.0", "delta-0.5.0"] {
+        let rows = load_another_file(name, "id,shop\n3,south\n", "from raw");
+        assert_eq!(rows, "id,shop\n1,north\n2,north\n3,south\n", "{name}");
+    }
+}
+
+/// Without the remembered types, the new row would be 0 and 1.2.
+#[test]
+fn load_uses_the_types_that_an_older_release_has_remembered() {
+    let query = "select ms / 1000 as seconds, cast(price as double) as price from raw";
+    let rows = load_another_file("types-0.5.0", "ms;price\n900;1.200\n", query);
+    assert_eq!(rows, "seconds,price\n0.90000,1200.0\n1.50050,1234.5\n");
 }
 
 /// The result has `a` and `b`. A later job has finished `c`, and failed at `d`.
@@ -184,6 +201,7 @@ fn load_goes_on_from_the_ledgers_of_an_older_release() {
 fn results_and_pending_files_of_an_older_release_are_reused() {
     assert_reused("each-0.3.0");
     assert_reused("each-0.4.0");
+    assert_reused("each-0.5.0");
 }
 
 fn assert_reused(name: &str) {

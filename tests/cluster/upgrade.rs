@@ -32,6 +32,7 @@ fn level_of(binary: &Path) -> u64 {
         Some("0.2.0") => 1,
         Some("0.3.0") => 2,
         Some("0.4.0") => 3,
+        Some("0.5.0") => 4,
         _ => panic!("the level of {version} is not known"),
     }
 }

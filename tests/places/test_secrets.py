@@ -9,6 +9,7 @@ import json
 import os
 import secrets
 import shlex
+import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -255,6 +256,9 @@ def test_worker_of_an_earlier_release_gets_no_job_that_names_a_secret(team: Team
     released = os.environ.get("VIVAT_RELEASED")
     if not released:
         pytest.skip("VIVAT_RELEASED names no binary of a former release")
+    version = subprocess.check_output([os.path.abspath(released), "--version"], text=True)
+    if tuple(map(int, version.split()[1].split("."))) >= (0, 5, 0):
+        pytest.skip("the release in VIVAT_RELEASED knows secrets")
     older = team.add_worker("older", os.path.abspath(released))
     for worker in team.workers:
         team.run("admin", "node", "drain", worker)
