@@ -6,12 +6,14 @@
 //! also run. All bytes come through the worker's own sources, so a query reaches only what any
 //! other job of its owner can.
 //!
-//! - `sql/` reads the text: statements, their tables, rewrites, and errors with their place.
+//! - `dialect/` reads the text of a query, and makes DataFusion answer as DuckDB does.
+//! - `differences/` tells the user where a released answer still differs from DuckDB's.
 //! - `functions/` has the functions that DataFusion lacks.
 //! - `source/` turns files into tables, with one module for each format.
 //! - `delta/` reads and writes the logs of Delta tables.
 //! - `types/` unites the types of files, and converts values without changing them.
 //! - `plan/` has DataFusion plan a query, or what `group-by`, `join` and `sort` ask.
+//! - `tuning.rs` decides how finely a query is divided, and how it joins.
 //! - `lineage.rs` follows the columns of such a plan to their sources.
 //! - `removal/` finds the files that `delete`, `optimize` and `--replace-where` rewrite.
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
@@ -20,6 +22,7 @@
 //! - `sink/` encodes the result.
 
 mod delta;
+mod dialect;
 mod differences;
 mod errors;
 mod functions;
@@ -28,20 +31,20 @@ mod plan;
 mod removal;
 mod sink;
 mod source;
-mod sql;
 mod stages;
 mod stored;
 mod task;
 #[cfg(test)]
 mod tests;
+mod tuning;
 mod types;
 
-pub use sink::convert::{convert, convert_parquet};
-pub use sql::rewrite::function_names;
-pub use sql::{
+pub use dialect::syntax::rewrite::function_names;
+pub use dialect::syntax::{
     Action, Catalog, CopyTarget, History, Query, SqlError, Statement, Vacuum, is_complete,
     statements,
 };
+pub use sink::convert::{convert, convert_parquet};
 pub use task::local::{ColumnName, column_names, convert_json};
 pub use task::process::{QUERY_PROCESS_ARGUMENT, isolate_queries, serve_queries};
 pub use task::program::{ENTRY, install};

@@ -1,5 +1,5 @@
 //! The functions that DataFusion lacks, and that no expression over its own can replace. They have
-//! DuckDB's meaning. `sql/rewrite/macros.rs` has all that an expression can.
+//! DuckDB's meaning. `dialect/syntax/rewrite/macros.rs` has all that an expression can.
 
 pub(crate) mod frequencies;
 pub(crate) mod intervals;

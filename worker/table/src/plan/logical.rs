@@ -12,8 +12,8 @@ use vivat_engine::Target;
 use vivat_shared::query::PARTS_FORMAT;
 use vivat_shared::table_output::TableOutput;
 
-use crate::plan::coercion::coerce;
-use crate::plan::rules::{grouping_sets, join_keys, result_names, sort_columns};
+use crate::dialect::coercion::coerce;
+use crate::dialect::rules::{grouping_sets, join_keys, result_names, running, sort_columns};
 use crate::sink::{Layout, TableLayout};
 
 /// The last statement of a script.
@@ -66,7 +66,7 @@ impl Logical {
             join_keys::project_join_keys(self.state.optimize(&prepare(plan.clone())?)?)?;
         let planner = self.state.query_planner();
         let physical = planner.create_physical_plan(&optimized, &self.state);
-        super::running::replace_windows(physical.await?, &optimized)
+        running::replace_windows(physical.await?, &optimized)
     }
 }
 

@@ -18,16 +18,18 @@ use vivat_engine::{EngineError, StageSetting, Target};
 use vivat_shared::reading::Reading;
 use vivat_shared::table_output::Operation;
 
+use crate::dialect::syntax::names::{Spellings, names_files};
+use crate::dialect::syntax::{
+    self, Parsed, SqlError, rewrite::scopes, rewrite::volatile::VolatileTables,
+};
+use crate::dialect::text_values::TextValues;
 use crate::differences::{Suspects, watching_rule};
 use crate::plan::logical::{Logical, WrittenTable, description};
 use crate::plan::question::ProgramQuery;
 use crate::plan::session::session;
-use crate::plan::text_values::TextValues;
-use crate::plan::tuning::Tuning;
 use crate::sink::Layout;
 use crate::source::{Extra, PlannedTable, RewrittenTable, Settings, Table};
-use crate::sql::names::{Spellings, names_files};
-use crate::sql::{self, Parsed, SqlError, rewrite::scopes, rewrite::volatile::VolatileTables};
+use crate::tuning::Tuning;
 
 /// All that a plan depends on, beside the step's parameters.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -71,13 +73,13 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    /// The thread must be a [`sql::deep_thread`].
+    /// The thread must be a [`syntax::deep_thread`].
     pub(crate) fn new(request: &Request, setting: StageSetting<'_>) -> Result<Self, EngineError> {
         let reading = Reading::take_from(&mut setting.parameters.clone())
             .map_err(|error| SqlError::new(&error.to_string()))?;
         Ok(match request {
             Request::Sql(query) => Self {
-                statements: sql::script(query)?,
+                statements: syntax::script(query)?,
                 question: None,
                 settings: Settings::of_sql(query, setting.format, reading),
                 text_values: TextValues::default(),
@@ -139,7 +141,7 @@ impl Script {
     /// Returns the condition of that operation, or else that of `--replace-where`.
     pub(crate) fn condition_text(&self) -> Option<String> {
         match self.operation() {
-            Some(_) => sql::condition_text(&self.statements.last()?.typed),
+            Some(_) => syntax::condition_text(&self.statements.last()?.typed),
             None => self.table.as_ref()?.output.replace_where.clone(),
         }
     }
@@ -151,8 +153,8 @@ impl Script {
         columns: &Schema,
         plan_inputs: &PlanInputs,
     ) -> Result<Logical> {
-        let parsed =
-            sql::condition(condition).map_err(|error| DataFusionError::Plan(error.to_string()))?;
+        let parsed = syntax::condition(condition)
+            .map_err(|error| DataFusionError::Plan(error.to_string()))?;
         let script = Self {
             statements: vec![parsed],
             question: None,
@@ -170,7 +172,7 @@ impl Script {
         self.plan(plan_inputs, target.as_ref()).await
     }
 
-    /// `target` has the columns of the table [`sql::TARGET`].
+    /// `target` has the columns of the table [`syntax::TARGET`].
     async fn plan(&self, plan_inputs: &PlanInputs, target: Option<&Schema>) -> Result<Logical> {
         let session = session(plan_inputs.tuning)?;
         if let Some(asked) = &self.question {
@@ -291,7 +293,7 @@ impl Script {
                 })
                 .collect();
             let table = EmptyTable::new(Arc::new(Schema::new(spelled)));
-            session.register_table(TableReference::bare(sql::TARGET), Arc::new(table))?;
+            session.register_table(TableReference::bare(syntax::TARGET), Arc::new(table))?;
         }
         for table in &tables {
             // An input in quotes keeps its letter case.

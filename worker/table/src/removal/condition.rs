@@ -22,7 +22,7 @@ use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use vivat_shared::shown::{shorten, shown};
 
 use super::subqueries;
-use crate::plan::coercion::coerce;
+use crate::dialect::coercion::coerce;
 use crate::plan::logical::Logical;
 use crate::sink::Unwritable;
 use crate::types::conform;

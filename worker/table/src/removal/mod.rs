@@ -24,11 +24,11 @@ pub(crate) use self::condition::Condition;
 pub(crate) use self::subqueries::answer_subqueries;
 use crate::delta::read::LoggedFile;
 use crate::delta::write::{columns, reach};
+use crate::dialect::syntax::{self, SqlError};
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
 use crate::sink::{Layout, TableLayout, Unwritable};
 use crate::source::{Extra, RewrittenTable, Table};
-use crate::sql::{self, SqlError};
 
 /// `optimize` makes files of about this size.
 const COMPACTED_BYTES_MAX: u64 = 128 << 20;
@@ -97,7 +97,7 @@ impl OldFiles {
             return Ok(None);
         };
         let settings = script
-            .settings(sql::TARGET)
+            .settings(syntax::TARGET)
             .map_err(DataFusionError::Plan)?;
         let table = Table::new(
             rewritten.planned.clone(),

@@ -11,8 +11,8 @@ use vivat_shared::limits::STAGES_MAX;
 use vivat_shared::query::TASKS_MAX;
 
 use super::{Division, Node, Role, Stage};
-use crate::plan::tuning::Tuning;
 use crate::sink::PartitionColumns;
+use crate::tuning::Tuning;
 
 /// A task keeps the files of one bucket open at once, so there are more buckets than tasks.
 const BUCKETS_MIN: u32 = 64;

@@ -23,9 +23,9 @@ use super::leaf::no_rows;
 use super::ranges::Ranging;
 use super::twins::are_twins;
 use super::{Division, Node, Parts, Plan, Role, Stage, Value};
-use crate::plan::rules::joins::{self, Sides};
-use crate::plan::tuning::Tuning;
+use crate::dialect::rules::joins::{self, Sides};
 use crate::source::Scan;
+use crate::tuning::Tuning;
 
 /// The stages that a sort in parts adds to the others.
 const ADDED_STAGES: usize = 2;

@@ -26,9 +26,9 @@ use super::leaf::{Leaf, chained, one_batch};
 use super::ranges::{self, Boundaries};
 use super::share::{Share, runs_of};
 use super::{Division, Node, Plan, Role, Stage, Stages, Value, sort};
-use crate::plan::tuning::MemoryStrategy;
 use crate::sink::Partitioner;
 use crate::source::{Access, Scan};
+use crate::tuning::MemoryStrategy;
 
 type ExprRef = Arc<dyn PhysicalExpr>;
 

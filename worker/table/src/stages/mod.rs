@@ -38,14 +38,15 @@ use self::cut::Cutter;
 pub(crate) use self::local::Local;
 use self::node::{Node, Role};
 use self::ranges::Ranging;
+use crate::dialect::plans::has_expression;
 use crate::differences::Suspects;
+use crate::plan::has_volatile_call;
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
-use crate::plan::tuning::Tuning;
 use crate::plan::usage::is_look;
-use crate::plan::{has_expression, has_volatile_call};
 use crate::removal::Removal;
 use crate::sink::{Layout, TableLayout};
+use crate::tuning::Tuning;
 
 type Plan = Arc<dyn ExecutionPlan>;
 

@@ -31,8 +31,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::cut::is_row_by_row;
 use super::leaf::no_rows;
 use super::{Division, Node, Plan, Role, Stage, insert, sort};
-use crate::plan::tuning::Tuning;
 use crate::source::Scan;
+use crate::tuning::Tuning;
 
 /// All tasks together take at least this many samples: in all, and for each part.
 const SAMPLES_MIN: usize = 16 << 10;

@@ -30,7 +30,7 @@ pub(super) struct Doubts {
     pub(super) limited: BTreeSet<String>,
     /// The tables of which the query skips files, and whose samples are in doubt.
     skipping: BTreeSet<String>,
-    /// See [`TextUses::needs_all_values`](crate::plan::text_values::TextUses::needs_all_values).
+    /// See [`TextUses::needs_all_values`](crate::dialect::text_values::TextUses::needs_all_values).
     pub(super) uses_tags: bool,
     /// See [`is_look`](crate::plan::usage::is_look).
     pub(super) is_look: bool,

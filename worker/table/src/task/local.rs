@@ -18,11 +18,11 @@ use vivat_shared::reading::{Reading, TableFormat};
 
 use super::runtime::TaskRuntime;
 use super::{batches, planning};
+use crate::dialect::syntax::SqlError;
 use crate::plan::script::{Request, Script};
-use crate::plan::tuning::{PlanContext, Tuning};
 use crate::sink::convert::{query_sink, unwritten};
 use crate::source::{Access, Extra, InspectedInput, Settings, Table, Versions};
-use crate::sql::SqlError;
+use crate::tuning::{PlanContext, Tuning};
 
 /// A column of a query, or a field of a struct.
 #[derive(Debug, Clone)]

@@ -31,12 +31,12 @@ use self::rewrite::Rewriter;
 use crate::differences::watch_text_result;
 use crate::plan::question::take_remarks;
 use crate::plan::session;
-use crate::plan::tuning::MemoryStrategy;
 use crate::sink::{Layout, Pieces, Sink, TableLayout, TableSink, Unwritable};
 use crate::source::{Access, Refusal};
 use crate::stages::exchange::{Fetcher, Writer};
 use crate::stages::{Answer, Local, ONE_TASK, Parts, Stages};
 use crate::task::runtime::{TaskRuntime, is_disk_full};
+use crate::tuning::MemoryStrategy;
 
 /// Operators get this many quarters of a slot's memory. Readers and writers need the rest.
 const OPERATORS_QUARTERS: usize = 3;

@@ -22,9 +22,9 @@ use vivat_engine::{CancelFlag, EngineError, Progress, SpillSpace, StageTask};
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::stage::ReplanReason;
 
+use crate::dialect::syntax::SqlError;
 use crate::differences::DescendingKeys;
-use crate::plan::tuning::MemoryStrategy;
-use crate::sql::SqlError;
+use crate::tuning::MemoryStrategy;
 
 type Plan = Arc<dyn ExecutionPlan>;
 

@@ -11,19 +11,19 @@ use super::doubts::{Doubts, is_wrong_name};
 use super::load::{LoadPlan, unknown_column};
 use super::survey::{Surveyor, Unplanned};
 use crate::delta;
+use crate::dialect::syntax::{SqlError, TARGET};
+use crate::dialect::text_values::TextUses;
 use crate::differences::forget_notes;
 use crate::lineage::passed_on;
 use crate::plan::script::{PlanInputs, Script};
-use crate::plan::text_values::TextUses;
-use crate::plan::tuning::{PlanContext, Tuning};
 use crate::plan::usage::{UsedColumns, is_look};
 use crate::removal::answer_subqueries;
 use crate::sink::Unwritable;
 use crate::source::{Access, InspectedInput, RewrittenTable, Selection, Versions};
-use crate::sql::{SqlError, TARGET};
 use crate::stages::{Parts, Stages};
 use crate::stored;
 use crate::task::runtime::TaskRuntime;
+use crate::tuning::{PlanContext, Tuning};
 
 /// What every task gets.
 #[derive(Debug, Serialize, Deserialize)]

@@ -27,11 +27,11 @@ use vivat_shared::stage::{PART_SUFFIX, ReplanReason, is_suffix};
 use vivat_shared::table_output::TableOutput;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::dialect::syntax::{self, SqlError};
 use crate::errors::failed;
 use crate::plan::question::ProgramQuery;
 use crate::plan::script::{Request, Script};
 use crate::sink::Pieces;
-use crate::sql::{self, SqlError};
 use crate::stages::{Parts, Stages};
 use crate::task::planning::{self, PlanRequest, StoredPlan};
 use crate::task::process::Isolated;
@@ -235,7 +235,7 @@ fn from_text(parameters: &Parameters) -> Result<Sql, ParameterError> {
         detail,
     };
     let query = parameters.text(QUERY);
-    let statement = sql::check(query).map_err(|error| refused(QUERY, error.to_string()))?;
+    let statement = syntax::check(query).map_err(|error| refused(QUERY, error.to_string()))?;
     let tables = Some(parameters.text(TABLES))
         .filter(|list| !list.is_empty())
         .map(serde_json::from_str)
@@ -290,7 +290,7 @@ fn from_text(parameters: &Parameters) -> Result<Sql, ParameterError> {
 
 /// Checks what a step says of the rows that it removes. Returns a parameter and its problem.
 fn check_removal(
-    statement: &sql::Statement,
+    statement: &syntax::Statement,
     table: Option<&TableOutput>,
 ) -> Result<(), (&'static str, String)> {
     let table = table.filter(|table| table.rewrites());
@@ -302,7 +302,7 @@ fn check_removal(
     }
     table
         .and_then(|table| table.replace_where.as_deref())
-        .map_or(Ok(()), sql::check_condition)
+        .map_or(Ok(()), syntax::check_condition)
         .map_err(|error| (REPLACE_WHERE, error.to_string()))
 }
 
@@ -402,7 +402,7 @@ impl Drop for Sql {
     fn drop(&mut self) {
         // Operators drop their children, and a plan may be deeper than this thread's stack.
         if let Some(planned) = self.planned.lock().take() {
-            let _dropped_here_otherwise = sql::deep_thread().spawn(|| drop(planned));
+            let _dropped_here_otherwise = syntax::deep_thread().spawn(|| drop(planned));
         }
     }
 }

@@ -11,9 +11,9 @@ use vivat_engine::{EngineError, StageSetting, StorageUse, cpu};
 use vivat_shared::threads::ScopedThread;
 
 use super::monitor::{self, Activity, Consumer};
+use crate::dialect::syntax::{self, SqlError};
 use crate::sink::Unwritable;
 use crate::source::{Inspection, Refusal};
-use crate::sql::{self, SqlError};
 
 /// How often an attempt checks whether it must stop.
 const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -44,7 +44,7 @@ impl<'t> TaskRuntime<'t> {
                 query,
             })
         };
-        sql::deep_thread()
+        syntax::deep_thread()
             .spawn_scoped(scope, cpu::delegated(run))
             .map_err(|error| spill_error(setting, error))
     }

@@ -43,7 +43,7 @@ use vivat_shared::stage::{PART_SUFFIX, PlanBasis, ReplanReason};
 
 use self::surveys::{FileUse, Meter};
 use crate::ENTRY;
-use crate::sql::{Action, Catalog, Query, statements};
+use crate::dialect::syntax::{Action, Catalog, Query, statements};
 
 /// Every table is small beside such a split, so one task runs the query.
 const ONE_TASK: u64 = 1 << 40;

@@ -5,7 +5,7 @@ use std::fs;
 use vivat_engine::EngineError;
 
 use super::Files;
-use crate::sql::statements;
+use crate::dialect::syntax::statements;
 
 #[test]
 fn column_of_text_has_the_type_that_keeps_all_its_values() {
@@ -275,7 +275,7 @@ fn statements_that_write_or_are_too_large_are_refused() {
         assert!(statements(statement).is_err(), "{statement}");
     }
     // Only a client takes `copy`, so that it has the rights of `--output`.
-    assert!(crate::sql::check("copy (select 1) to 'out.csv'").is_err());
+    assert!(crate::dialect::syntax::check("copy (select 1) to 'out.csv'").is_err());
     files.refuses("select a into x from 't.csv'", "not supported");
     files.refuses("create secret (type s3, key_id abc)", "--secret");
     files.refuses(

@@ -7,9 +7,9 @@ use datafusion::prelude::SessionContext;
 use vivat_testkit::seeds::sample;
 
 use super::witness::{DuckDb, lines};
-use crate::plan::coercion::coerce;
+use crate::dialect::coercion::coerce;
 use crate::plan::session::session;
-use crate::plan::tuning::{PlanContext, Tuning};
+use crate::tuning::{PlanContext, Tuning};
 
 /// Values that lie so close together that a lossy cast shows.
 const COLUMNS: [(&str, &str, [&str; 3]); 14] = [

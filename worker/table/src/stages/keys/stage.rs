@@ -6,10 +6,10 @@ use vivat_shared::limits::STAGES_MAX;
 
 use super::set::KeySet;
 use super::{KeyFilter, StoredSet};
-use crate::plan::tuning::Tuning;
 use crate::source::Scan;
 use crate::stages::leaf::no_rows;
 use crate::stages::{Node, Role, Stage, insert};
+use crate::tuning::Tuning;
 
 /// The sets of earlier stages: by the stage and the column of their keys, and the size of the scan
 /// that they were made for.

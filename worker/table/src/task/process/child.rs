@@ -18,8 +18,8 @@ use vivat_shared::threads;
 
 use super::inputs::Client;
 use super::wire::{self, Ending, Event, Failure, Order, SentInput, Work};
+use crate::dialect::syntax::SqlError;
 use crate::errors::failed;
-use crate::sql::SqlError;
 use crate::task::monitor::{self, Activity, Consumer};
 use crate::task::program::{Definition, Sql};
 

@@ -17,9 +17,9 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(super) use self::task::run;
 use self::task::{GrownLogs, Report, Share};
 use super::runtime::TaskRuntime;
-use crate::plan::tuning::SPLIT_FACTOR;
 use crate::source::{Depth, Findings, InspectedInput, Inspection, Pass, Piece, Selection};
 use crate::stored;
+use crate::tuning::SPLIT_FACTOR;
 
 /// A plan samples so many files of a table itself. That takes less time than another plan.
 const OWN_FILES_MAX: usize = 256;

@@ -14,7 +14,7 @@ use datafusion::functions_aggregate::expr_fn::min;
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::sql::SORT_KEY;
+use crate::dialect::syntax::SORT_KEY;
 
 #[derive(Debug)]
 pub(crate) struct LeastSortKeys;

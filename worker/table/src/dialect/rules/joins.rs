@@ -22,7 +22,7 @@ use datafusion::physical_plan::{
     ExecutionPlan, ExecutionPlanProperties, StatisticsArgs, StatisticsContext,
 };
 
-use crate::plan::tuning::Tuning;
+use crate::tuning::Tuning;
 
 type Plan = Arc<dyn ExecutionPlan>;
 

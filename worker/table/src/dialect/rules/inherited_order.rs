@@ -30,7 +30,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::plan::{columns, has_expression};
+use crate::dialect::plans::{columns, has_expression};
 
 /// The functions whose value depends on the order of the rows.
 const BY_POSITION: [&str; 10] = [

@@ -14,7 +14,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::{build, calls, volatile};
-use crate::sql::SORT_KEY;
+use crate::dialect::syntax::SORT_KEY;
 
 /// Returns true if `from` has a column of this name.
 type IsColumn<'c> = &'c dyn Fn(&str) -> bool;

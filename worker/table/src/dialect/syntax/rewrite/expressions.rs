@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::{Refusal, Result, build, calls, refuse_if};
-use crate::sql::advice;
+use crate::dialect::syntax::advice;
 
 /// The years that a timestamp in nanoseconds holds.
 const NANOSECOND_YEARS: RangeInclusive<u32> = 1678..=2261;
@@ -214,7 +214,7 @@ fn interval(interval: &Interval) -> Option<Expr> {
 }
 
 /// Replaces the name of a type that DataFusion lacks. `literal` is the text that gets the type.
-pub(in crate::sql) fn adapt_type(data_type: &mut DataType, literal: Option<&str>) {
+pub(in crate::dialect::syntax) fn adapt_type(data_type: &mut DataType, literal: Option<&str>) {
     let year = literal.and_then(|text| text.get(..4)?.parse().ok());
     match data_type {
         DataType::Datetime(None) => {

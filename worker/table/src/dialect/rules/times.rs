@@ -7,14 +7,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::planner::TypePlanner;
 use datafusion::sql::sqlparser::ast::{DataType as SqlType, TimezoneInfo};
 
-/// The zone that columns of text get, too.
-pub(crate) const UTC: &str = "+00:00";
-
-pub(crate) fn is_utc(zone: &str) -> bool {
-    [UTC, "+00", "+0000", "UTC", "Etc/UTC", "GMT", "Z"]
-        .iter()
-        .any(|name| name.eq_ignore_ascii_case(zone))
-}
+use crate::dialect::coercion::UTC;
 
 /// Plans `timestamptz`. DataFusion's own setting for that would also change `now()` and others.
 #[derive(Debug)]

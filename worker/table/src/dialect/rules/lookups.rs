@@ -28,7 +28,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::plan::columns;
+use crate::dialect::plans::columns;
 
 const FOUND: &str = "__found";
 

@@ -6,8 +6,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::{Refusal, Result, build, macros, patterns, quantiles, refuse_if};
+use crate::dialect::syntax::{advice, error};
 use crate::functions::{ADDEND, FunctionKind, KINDS};
-use crate::sql::{advice, error};
 
 /// Checks a call, and returns what replaces it.
 pub(super) fn call(call: &mut Function) -> Result<Option<Expr>> {

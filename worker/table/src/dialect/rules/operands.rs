@@ -13,8 +13,8 @@ use datafusion::logical_expr::{
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
+use crate::dialect::coercion::{self, INTEGER_DIGITS};
 use crate::functions::{ADDEND, intervals, patterns, whole};
-use crate::plan::coercion::{self, INTEGER_DIGITS};
 
 /// Holds every unsigned 64-bit integer.
 const SIGNED: DataType = DataType::Decimal128(INTEGER_DIGITS, 0);

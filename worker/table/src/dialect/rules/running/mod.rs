@@ -25,6 +25,7 @@ use datafusion::physical_plan::{
 
 use self::calls::Call;
 use self::stream::Windows;
+use crate::dialect::plans::has_expression;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -44,7 +45,7 @@ pub(crate) fn replace_windows(plan: Plan, logical: &LogicalPlan) -> Result<Plan>
 
 /// A physical window function does not tell whether it has a `filter (where ...)`.
 fn has_filtered_window(plan: &LogicalPlan) -> Result<bool> {
-    super::has_expression(
+    has_expression(
         plan,
         |expr| matches!(expr, Expr::WindowFunction(call) if call.params.filter.is_some()),
     )

@@ -8,8 +8,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::{Refusal, Result, build, calls, refuse_if};
-use crate::sql::advice;
-use crate::sql::parse::{IfExists, Kind};
+use crate::dialect::syntax::advice;
+use crate::dialect::syntax::parse::{IfExists, Kind};
 
 pub(super) fn not_a_query() -> Refusal {
     Refusal::new(format!(
@@ -20,7 +20,7 @@ pub(super) fn not_a_query() -> Refusal {
 }
 
 /// Returns what a statement does, or refuses it.
-pub(in crate::sql) fn kind_of(tree: &mut Statement) -> Result<Kind> {
+pub(in crate::dialect::syntax) fn kind_of(tree: &mut Statement) -> Result<Kind> {
     match tree {
         Statement::Query(_)
         | Statement::ExplainTable {

@@ -14,7 +14,7 @@ use datafusion::logical_expr::{
 use super::expressions::project;
 use super::operands::{Coercion, Scope};
 use super::table::Place;
-use crate::plan::columns;
+use crate::dialect::plans::columns;
 
 impl Coercion {
     pub(super) fn plan(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {

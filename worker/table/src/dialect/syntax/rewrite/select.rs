@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::{Refusal, Result, build, from, naming, refuse_if};
-use crate::sql::advice;
+use crate::dialect::syntax::advice;
 
 pub(super) fn select(select: &mut Select) -> Result {
     let Select {

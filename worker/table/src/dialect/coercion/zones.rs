@@ -8,7 +8,16 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, cast};
 
 use crate::lineage::{Origin, origin};
-use crate::plan::rules::times::{UTC, is_utc};
+
+/// The zone that columns of text get, too.
+pub(crate) const UTC: &str = "+00:00";
+
+/// Returns true for each of the names that UTC has in files and queries.
+pub(super) fn is_utc(zone: &str) -> bool {
+    [UTC, "+00", "+0000", "UTC", "Etc/UTC", "GMT", "Z"]
+        .iter()
+        .any(|name| name.eq_ignore_ascii_case(zone))
+}
 
 /// Returns true for a timestamp with a zone other than UTC.
 pub(super) fn is_local(data_type: &DataType) -> bool {

@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::{Refusal, Result, build, refuse_if};
-use crate::sql::advice;
+use crate::dialect::syntax::advice;
 
 const ROW_NUMBER: &str = "number the rows with row_number() over (order by x)";
 

@@ -7,7 +7,7 @@ use datafusion::arrow::compute::kernels::cast_utils::string_to_datetime;
 use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, IntervalUnit, TimeUnit};
 use datafusion::common::{Result, ScalarValue, plan_err};
 
-use crate::plan::rules::times::is_utc;
+use super::zones::is_utc;
 
 /// The digits that hold every 64-bit integer, with a sign or without.
 pub(crate) const INTEGER_DIGITS: u8 = 20;

@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::tokenizer::Location;
 
 use super::{Refusal, Result, build, from, naming, refuse_if, select};
-use crate::sql::advice;
+use crate::dialect::syntax::advice;
 
 const RANK: &str = "write `qualify rank() over (order by x) <= 3`";
 const FILL: &str = "join with generate_series(first, last)";

@@ -60,7 +60,10 @@ pub(super) fn call(call: &Function, name: &str) -> Result<Option<Expr>> {
 }
 
 /// Translates a pattern with which DuckDB reads times.
-pub(in crate::sql) fn parsing_pattern(pattern: &Expr, function: &str) -> Result<String> {
+pub(in crate::dialect::syntax) fn parsing_pattern(
+    pattern: &Expr,
+    function: &str,
+) -> Result<String> {
     // A fraction may have fewer digits, and an offset may lack its minutes.
     let lenient = [
         ("%%", "%%"),

@@ -7,7 +7,7 @@ use super::build;
 use crate::source::TextTag;
 
 /// The name that marks a subquery as the source of a summary.
-pub(in crate::sql) const SUMMARIZED: &str = "vivat:summarized";
+pub(in crate::dialect::syntax) const SUMMARIZED: &str = "vivat:summarized";
 
 /// The name of a statistic, whether it needs numbers, and its value for the column `$1`.
 #[rustfmt::skip]

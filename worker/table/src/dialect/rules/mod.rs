@@ -17,6 +17,7 @@ pub(crate) mod multisets;
 pub(crate) mod nan;
 pub(crate) mod operands;
 pub(crate) mod result_names;
+pub(crate) mod running;
 pub(crate) mod sort_columns;
 pub(crate) mod times;
 pub(crate) mod zeros;

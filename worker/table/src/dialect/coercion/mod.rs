@@ -27,6 +27,7 @@ use datafusion::sql::sqlparser::ast::BinaryOperator;
 use self::operands::{Coercion, Scope};
 pub(crate) use self::table::INTEGER_DIGITS;
 use self::table::Place;
+pub(crate) use self::zones::UTC;
 
 /// Rewrites a finished plan. It must come before DataFusion's analyzer.
 pub(crate) fn coerce(plan: LogicalPlan) -> Result<LogicalPlan> {

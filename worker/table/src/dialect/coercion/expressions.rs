@@ -13,10 +13,10 @@ use datafusion::logical_expr::{
 
 use super::operands::{Coercion, Scope};
 use super::table::{Place, is_null_word};
+use super::zones::is_utc;
 use super::{quotients, zones};
+use crate::dialect::plans::columns;
 use crate::functions::whole::WHOLE;
-use crate::plan::columns;
-use crate::plan::rules::times::is_utc;
 
 impl Coercion {
     /// Rewrites an expression whose operands are rewritten already.

@@ -23,19 +23,19 @@ fn parser(template: &str) -> Parser<'static> {
     Parser::new(&GenericDialect).with_tokens(tokens)
 }
 
-pub(in crate::sql) fn expr(template: &str, arguments: &[&Expr]) -> Expr {
+pub(in crate::dialect::syntax) fn expr(template: &str, arguments: &[&Expr]) -> Expr {
     let mut built = parser(template).parse_expr().expect(VALID);
     fill(&mut built, arguments);
     built
 }
 
-pub(in crate::sql) fn query(template: &str, arguments: &[&Expr]) -> Box<Query> {
+pub(in crate::dialect::syntax) fn query(template: &str, arguments: &[&Expr]) -> Box<Query> {
     let mut built = parser(template).parse_query().expect(VALID);
     fill(&mut built, arguments);
     built
 }
 
-pub(in crate::sql) fn call(function: &str, arguments: &[Expr]) -> Expr {
+pub(in crate::dialect::syntax) fn call(function: &str, arguments: &[Expr]) -> Expr {
     let numbers: Vec<_> = (1..=arguments.len())
         .map(|number| format!("${number}"))
         .collect();
@@ -46,7 +46,7 @@ pub(in crate::sql) fn call(function: &str, arguments: &[Expr]) -> Expr {
 }
 
 /// Lets an aggregate take only the rows that also pass this condition.
-pub(in crate::sql) fn add_filter(call: &mut Function, condition: Expr) {
+pub(in crate::dialect::syntax) fn add_filter(call: &mut Function, condition: Expr) {
     call.filter = Some(Box::new(match &call.filter {
         Some(own) => expr("$1 and $2", &[own, &condition]),
         None => condition,
@@ -54,7 +54,7 @@ pub(in crate::sql) fn add_filter(call: &mut Function, condition: Expr) {
 }
 
 /// Puts the arguments in the place of their numbers.
-pub(in crate::sql) fn fill(template: &mut impl VisitMut, arguments: &[&Expr]) {
+pub(in crate::dialect::syntax) fn fill(template: &mut impl VisitMut, arguments: &[&Expr]) {
     for_each_expr(template, |expr| {
         if let Expr::Value(value) = expr
             && let Value::Placeholder(name) = &value.value
@@ -67,14 +67,17 @@ pub(in crate::sql) fn fill(template: &mut impl VisitMut, arguments: &[&Expr]) {
 }
 
 /// Visits operands before their operators.
-pub(in crate::sql) fn for_each_expr(tree: &mut impl VisitMut, mut change: impl FnMut(&mut Expr)) {
+pub(in crate::dialect::syntax) fn for_each_expr(
+    tree: &mut impl VisitMut,
+    mut change: impl FnMut(&mut Expr),
+) {
     let ControlFlow::Continue(()) = visit_expressions_mut(tree, |expr| {
         change(expr);
         ControlFlow::<Infallible>::Continue(())
     });
 }
 
-pub(in crate::sql) fn has_expr(
+pub(in crate::dialect::syntax) fn has_expr(
     tree: &impl Visit,
     mut is_wanted: impl FnMut(&Expr) -> bool,
 ) -> bool {
@@ -88,7 +91,7 @@ pub(in crate::sql) fn has_expr(
     .is_break()
 }
 
-pub(in crate::sql) fn count_nodes(expr: &Expr) -> usize {
+pub(in crate::dialect::syntax) fn count_nodes(expr: &Expr) -> usize {
     let mut nodes = 0;
     has_expr(expr, |_| {
         nodes += 1;
@@ -97,19 +100,19 @@ pub(in crate::sql) fn count_nodes(expr: &Expr) -> usize {
     nodes
 }
 
-pub(in crate::sql) fn text(value: impl Into<String>) -> Expr {
+pub(in crate::dialect::syntax) fn text(value: impl Into<String>) -> Expr {
     Expr::value(Value::SingleQuotedString(value.into()))
 }
 
-pub(in crate::sql) fn number(value: impl ToString) -> Expr {
+pub(in crate::dialect::syntax) fn number(value: impl ToString) -> Expr {
     Expr::value(Value::Number(value.to_string(), false))
 }
 
-pub(in crate::sql) fn name(value: impl Into<String>) -> Ident {
+pub(in crate::dialect::syntax) fn name(value: impl Into<String>) -> Ident {
     Ident::with_quote('"', value)
 }
 
-pub(in crate::sql) fn alias(name: Ident) -> TableAlias {
+pub(in crate::dialect::syntax) fn alias(name: Ident) -> TableAlias {
     TableAlias {
         explicit: true,
         name,
@@ -119,7 +122,7 @@ pub(in crate::sql) fn alias(name: Ident) -> TableAlias {
 }
 
 /// Returns the text of a literal in quotes.
-pub(in crate::sql) fn as_text(expr: &Expr) -> Option<&str> {
+pub(in crate::dialect::syntax) fn as_text(expr: &Expr) -> Option<&str> {
     match expr {
         Expr::Value(literal) if let Value::SingleQuotedString(text) = &literal.value => Some(text),
         Expr::Nested(inner) => as_text(inner),
@@ -128,7 +131,7 @@ pub(in crate::sql) fn as_text(expr: &Expr) -> Option<&str> {
 }
 
 /// Returns the name of a function in lower case.
-pub(in crate::sql) fn function_name(call: &Function) -> String {
+pub(in crate::dialect::syntax) fn function_name(call: &Function) -> String {
     call.name
         .to_string()
         .trim_matches(['"', '`'])
@@ -136,7 +139,7 @@ pub(in crate::sql) fn function_name(call: &Function) -> String {
 }
 
 /// Returns the arguments of a call, unless one has a name or is `*`.
-pub(in crate::sql) fn arguments(call: &Function) -> Option<Vec<&Expr>> {
+pub(in crate::dialect::syntax) fn arguments(call: &Function) -> Option<Vec<&Expr>> {
     let FunctionArguments::List(list) = &call.args else {
         return None;
     };
