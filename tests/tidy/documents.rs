@@ -2,27 +2,31 @@
 
 use std::path::Path;
 
-use crate::tree::{SourceFile, Tree};
+use crate::tree::Tree;
 
 const PAGE_LINES_MAX: usize = 250;
+/// The list of all pages.
+const INDEX: &str = "docs/README.md";
 
-/// Returns pages of the manual that are too long, or to which the README does not link.
+/// Returns pages of the manual that are too long, or to which its index does not link.
 pub fn check_pages(tree: &Tree) -> Vec<String> {
-    let is_readme = |file: &SourceFile| file.path == "README.md";
-    let readme = tree.files.iter().find(|file| is_readme(file));
-    let listed = readme.map_or_else(Vec::new, |readme| links(&readme.text));
+    let index = tree.files.iter().find(|file| file.path == INDEX);
+    let listed = index.map_or_else(Vec::new, |index| links(&index.text));
     let mut violations = Vec::new();
     for page in tree.with_suffix(".md") {
-        let is_in_docs = page.path.starts_with("docs/");
+        let name = page.path.strip_prefix("docs/");
         let lines = page.text.lines().count();
-        if (is_in_docs || is_readme(page)) && lines > PAGE_LINES_MAX {
+        if (name.is_some() || page.path == "README.md") && lines > PAGE_LINES_MAX {
             violations.push(format!(
                 "{}: {lines} lines of at most {PAGE_LINES_MAX}: give each topic a page",
                 page.path
             ));
         }
-        if is_in_docs && !listed.iter().any(|(path, _)| *path == page.path) {
-            violations.push(format!("{}: the README does not link to it", page.path));
+        if let Some(name) = name
+            && page.path != INDEX
+            && !listed.iter().any(|(path, _)| *path == name)
+        {
+            violations.push(format!("{}: {INDEX} does not link to it", page.path));
         }
     }
     violations
@@ -77,12 +81,12 @@ mod tests {
 
     #[test]
     fn a_long_or_unlisted_page_is_refused() {
-        let violations = |readme, lines| {
+        let violations = |index, lines| {
             let page = "line\n".repeat(lines);
-            check_pages(&Tree::of(&[("README.md", readme), ("docs/x.md", &page)])).len()
+            check_pages(&Tree::of(&[(INDEX, index), ("docs/x.md", &page)])).len()
         };
-        assert_eq!(violations("[x](docs/x.md)", 250), 0);
-        assert_eq!(violations("[x](docs/x.md)", 251), 1);
+        assert_eq!(violations("[x](x.md)", 250), 0);
+        assert_eq!(violations("[x](x.md)", 251), 1);
         assert_eq!(violations("", 250), 1);
     }
 
