@@ -10,6 +10,7 @@ mod circles;
 mod code;
 mod documents;
 mod features;
+mod impls;
 mod manifests;
 mod sources;
 mod tree;
@@ -74,6 +75,11 @@ fn foreign_types_stop_at_their_module() {
 #[test]
 fn modules_do_not_import_each_other_in_rings() {
     assert_none(&circles::check(&Tree::load()));
+}
+
+#[test]
+fn methods_of_a_type_are_in_few_files() {
+    assert_none(&impls::check(&Tree::load()));
 }
 
 #[test]

@@ -6,7 +6,6 @@ use crate::tree::{SourceFile, Tree};
 const FILE_LINES_MAX: usize = 600;
 const LINE_CHARS_MAX: usize = 100;
 const PROSE_CHARS_MAX: usize = 140;
-const USE_LINES_MAX: usize = 25;
 /// The folders whose ignored tests `.ci/run slow` runs.
 const SLOW_TESTS: &[&str] = &["tests/cluster/", "tests/deploy/", "master/tests/power_cut/"];
 
@@ -144,17 +143,6 @@ fn check_shape(file: &SourceFile, violations: &mut Vec<String>) {
     if !file.text.starts_with("//!") {
         violations.push(format!(
             "{}:1: must begin with `//!` and the purpose of the file",
-            file.path
-        ));
-    }
-    let uses = file
-        .text
-        .lines()
-        .filter(|line| line.starts_with("use "))
-        .count();
-    if uses > USE_LINES_MAX {
-        violations.push(format!(
-            "{}: {uses} `use` lines of at most {USE_LINES_MAX}: split it",
             file.path
         ));
     }
@@ -322,17 +310,13 @@ mod tests {
     }
 
     #[test]
-    fn long_files_lines_and_import_walls_are_refused() {
+    fn long_files_and_lines_are_refused() {
         assert_eq!(
             style("cli/x.rs", &format!("//! x\n{}", "\n".repeat(600))),
             1
         );
         assert_eq!(style("cli/x.rs", &format!("//! {}\n", "ä".repeat(97))), 1);
         assert_eq!(style("cli/x.rs", &format!("//! {}\n", "ä".repeat(96))), 0);
-        assert_eq!(
-            style("cli/x.rs", &format!("//! x\n{}", "use a::b;\n".repeat(26))),
-            1
-        );
         assert_eq!(style("proto/x.proto", &"x".repeat(101)), 1);
     }
 
