@@ -12,10 +12,11 @@ const GRAPHS: [&str; 2] = ["normal,no-proc-macro", "normal,build"];
 /// Crates that are built: name, version and features of each.
 type Builds = BTreeSet<String>;
 
+/// Asks cargo, which downloads the crates that are missing if only this test has been built.
 fn builds(packages: &[&str], edges: &str) -> Builds {
     let output = Command::new(env!("CARGO"))
         .current_dir(root())
-        .args(["tree", "--frozen", "--color=never", "--prefix=none"])
+        .args(["tree", "--locked", "--color=never", "--prefix=none"])
         .args(["--format={p} {f}", "--edges", edges])
         .args(packages)
         .output()
@@ -62,7 +63,7 @@ fn for_tests(packages: &[&str]) -> Vec<String> {
 }
 
 /// Returns what the installed binary has that only tests need. The feature `wasm` is left out:
-/// cargo has not fetched its crates for the tests.
+/// the tests do not need its crates, and cargo would download them.
 pub fn check_shipped() -> Vec<String> {
     for_tests(&["--package=vivat"])
 }
