@@ -8,8 +8,8 @@ use jiff::{SignedDuration, Timestamp};
 use crate::figures::bar;
 use crate::harness::Cluster;
 
-/// The log filter with which a worker logs its attempts.
-pub const LOG_FILTER: &str = "warn,vivat_worker::runner=debug";
+/// The log filter with which a worker logs its attempts. Up to release 0.5.0, `runner` did that.
+pub const LOG_FILTER: &str = "warn,vivat_worker::slots=debug,vivat_worker::runner=debug";
 
 /// The time before and after an interruption that is examined.
 const BEFORE: SignedDuration = SignedDuration::from_millis(500);

@@ -2,12 +2,11 @@
 //! steps, and refuses them where they would have no effect.
 
 use vivat_exec::COMMAND;
-use vivat_shared::job::{StepInput, StepSpec};
+use vivat_shared::job::{StepInput, StepKind, StepSpec};
 use vivat_shared::reading::PREFIX;
 use vivat_shared::stage;
 use vivat_shared::task_settings::{
-    FILES, KEEP_GOING, KEEP_OTHERS, NEEDS, PARTS, RESULTS, REUSE, RUNNING_MAX, is_map_only,
-    names_results,
+    FILES, KEEP_GOING, KEEP_OTHERS, NEEDS, PARTS, RESULTS, REUSE, RUNNING_MAX, names_results,
 };
 use vivat_view::failure::Failure;
 use vivat_view::query::{self, is_each};
@@ -78,7 +77,11 @@ pub fn apply(steps: &mut Vec<StepSpec>, flags: &JobArgs) -> Result<(), Failure> 
             set(step, NEEDS, &needs.to_string());
         }
     }
-    if flags.skipped_max > 0 && steps.first().is_some_and(is_map_only) {
+    if flags.skipped_max > 0
+        && steps
+            .first()
+            .is_some_and(|step| step.kind() == StepKind::PerInput)
+    {
         return Err(
             Failure::usage("--skip-bad-records has no effect on a step without a shuffle")
                 .hint("--keep-going alone leaves out whole files"),

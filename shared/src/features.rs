@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::commands::reads_batches;
 use crate::compat::IMPLIED_FEATURES;
-use crate::job::StepSpec;
+use crate::job::{StepKind, StepSpec};
 use crate::reading::{Layout, PREFIX, Reading, TableFormat};
 use crate::table_output::TableOutput;
 use crate::view::RELEASE_LABEL;
@@ -139,7 +139,7 @@ pub fn needs_tables(step: &StepSpec) -> bool {
     let layout = format
         .and_then(|name| TableFormat::named(name))
         .map(TableFormat::layout);
-    task_settings::runs_as_query(step)
+    step.kind() == StepKind::Query
         || matches!(layout, Some(Layout::Typed(_)))
         || reads_batches(step)
 }
@@ -178,7 +178,7 @@ impl<'l> Features<'l> {
         settings.all(|setting| self.has_word(setting))
             && Feature::ALL.into_iter().all(suffices)
             && !task_settings::NAMES.iter().any(lacks)
-            && (!task_settings::runs_as_query(step) || self.has_word(&step.program))
+            && (step.kind() != StepKind::Query || self.has_word(&step.program))
     }
 
     fn has_word(self, word: &str) -> bool {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{JobId, ParseIdError};
 use crate::notify::Notify;
 use crate::reading::TABLE_OF_STEP;
-use crate::{dataset, limits};
+use crate::{dataset, limits, task_settings};
 
 /// Default number of partitions.
 pub const REDUCERS_DEFAULT: u32 = 4;
@@ -243,7 +243,30 @@ pub struct StepSpec {
     pub closes: bool,
 }
 
+/// How a step is planned and run. It is computed from the step, and never stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StepKind {
+    /// Rounds of map, shuffle and reduce.
+    Shuffle,
+    /// SQL, or a program over typed tables. Its plan decides on the [stages](crate::stage).
+    Query,
+    /// One stage whose tasks run the program over one input after another, like `each`.
+    PerInput,
+}
+
 impl StepSpec {
+    /// Returns how the step is planned and run.
+    #[must_use]
+    pub fn kind(&self) -> StepKind {
+        if !self.has_stages() {
+            StepKind::Shuffle
+        } else if task_settings::has(self, task_settings::RESULTS) {
+            StepKind::PerInput
+        } else {
+            StepKind::Query
+        }
+    }
+
     /// Returns how the bytes of its input are split into records, if the job's inputs have the
     /// format `of_job`. An earlier step's output is read as lines, unless the parameters say that
     /// it is a table.
@@ -515,7 +538,7 @@ fn check_step(step: &StepSpec) -> Result<(), SpecError> {
         );
     }
     let may_have_stages = (crate::stage::PROGRAMS.contains(&step.program.as_str())
-        || crate::task_settings::is_map_only(step))
+        || step.kind() == StepKind::PerInput)
         && !step.closes;
     if step.has_stages() && !may_have_stages || step.reducers > limits::REDUCERS_MAX {
         return fail("reducers", format!("1 to {}", limits::REDUCERS_MAX));

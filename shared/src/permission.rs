@@ -11,12 +11,11 @@ use crate::commands::{
 use crate::features::{Features, needs_tables};
 use crate::files::{GLOB_CHARACTERS, OPEN_FILES_LABEL, OpenFiles};
 use crate::ids::{TaskId, TaskKind};
-use crate::job::{InputPattern, JobSpec, OutputLocation, StepSpec, is_in_store, is_url};
+use crate::job::{InputPattern, JobSpec, OutputLocation, StepKind, StepSpec, is_in_store, is_url};
 use crate::networks::{NETWORKS_LABEL, Networks};
 use crate::notify::Notify;
 use crate::secrets;
 use crate::settings::KEEPS_CREDENTIALS_LABEL;
-use crate::task_settings::is_map_only;
 
 /// A worker's labels.
 pub type Labels = BTreeMap<String, String>;
@@ -101,7 +100,8 @@ fn deciding_step(spec: &JobSpec, task: TaskId) -> Option<&StepSpec> {
         // Older workers would not give the parts their suffix, nor list failed inputs.
         TaskKind::Commit => {
             let last = spec.steps.last().filter(|step| step.has_stages());
-            last.or(spec.steps.first().filter(|step| is_map_only(step)))
+            let first = spec.steps.first();
+            last.or(first.filter(|step| step.kind() == StepKind::PerInput))
         }
         TaskKind::Notify => None,
     }

@@ -1,14 +1,11 @@
 //! Settings that say how the tasks of a step run. They travel among its parameters, but workers
 //! and masters obey them, and programs never see them.
-//!
-//! A step without a shuffle is one [stage](crate::stage) whose tasks run the program over one input
-//! after another.
 
 use std::num::NonZeroU32;
 
-use crate::job::{JobSpec, StepSpec};
+use crate::job::{JobSpec, StepKind, StepSpec};
 
-/// The step has no shuffle. The value is [`PARTS`] or [`FILES`].
+/// The step is a [`StepKind::PerInput`]. The value is [`PARTS`] or [`FILES`].
 pub const RESULTS: &str = "task.results";
 /// Each task writes a part.
 pub const PARTS: &str = "parts";
@@ -63,12 +60,6 @@ pub fn running_max(step: &StepSpec) -> Option<NonZeroU32> {
     step.parameters.get(RUNNING_MAX)?.parse().ok()
 }
 
-/// Returns true if a step has no shuffle, and is not a query.
-#[must_use]
-pub fn is_map_only(step: &StepSpec) -> bool {
-    step.has_stages() && has(step, RESULTS)
-}
-
 /// Returns true if the result of a job is files with names of their own.
 #[must_use]
 pub fn writes_files(spec: &JobSpec) -> bool {
@@ -78,11 +69,6 @@ pub fn writes_files(spec: &JobSpec) -> bool {
 /// Returns true if a step writes files with names of their own.
 #[must_use]
 pub fn names_results(step: &StepSpec) -> bool {
-    step.has_stages() && step.parameters.get(RESULTS).is_some_and(|it| it == FILES)
-}
-
-/// Returns true if the plan of a query decides on the stages of a step.
-#[must_use]
-pub fn runs_as_query(step: &StepSpec) -> bool {
-    step.has_stages() && !is_map_only(step)
+    let results = step.parameters.get(RESULTS);
+    step.kind() == StepKind::PerInput && results.is_some_and(|results| results == FILES)
 }

@@ -16,6 +16,8 @@ use vivat_shared::resources::RESOURCES_LABEL;
 use vivat_shared::{features, view::HOST_NAME_LABEL};
 use vivat_store::{ScrubDriver, Store};
 
+use crate::attempt::programs::Programs;
+use crate::attempt::{Services, ServicesConfig};
 use crate::blocks::{BlockRuntime, BlockServer, Blocks};
 use crate::config::WorkerConfig;
 use crate::dir::{DirError, WorkerDir};
@@ -23,10 +25,11 @@ use crate::held::{Held, Pool};
 use crate::listen::{listen, serve};
 use crate::load::Load;
 use crate::metrics::{self, Facts};
-use crate::runner::{Programs, Runner, RunnerParts};
+use crate::outputs::cleanup::delete_leftover_objects;
 use crate::session::{Introduction, Session, ShutOut, leave};
 use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::{SegmentServer, Shuffle};
+use crate::slots::Slots;
 use crate::start_error::StartError;
 
 /// How long a shutdown waits for tasks, and then again for threads, after the grace period. On a
@@ -51,7 +54,7 @@ pub struct WorkerHandle {
     registered: watch::Receiver<Option<WorkerEpoch>>,
     leader: LeaderClient,
     dir: Arc<WorkerDir>,
-    runner: Arc<Runner>,
+    services: Arc<Services>,
     attempts: Arc<SharedAttempts>,
     shuffle: Arc<Shuffle>,
     blocks: Blocks,
@@ -101,33 +104,30 @@ impl Worker {
             config.slots,
             fetch,
         ));
-        let runner = Arc::new(Runner::new(RunnerParts {
+        let services = Arc::new(Services::new(ServicesConfig {
             rules,
             attempts: attempts.clone(),
             dir: dir.clone(),
             leader: leader.clone(),
-            shuffle: shuffle.clone(),
             blocks: blocks.clone(),
             runtime,
-            slots: config.slots,
+            slot_count: config.slots,
             slot_memory_bytes: engine,
             segment_compression: config.segment_compression,
-            cells,
             programs: Programs::new(config.catalogue, config.has_tables),
             networks: config.networks,
             secrets: config.secrets,
             own_credentials: config.own_credentials,
-            fail_after: config.fail_after,
-            load: Load::new(config.load_probability),
         }));
+        let slots = Arc::new(Slots::new(
+            services.clone(),
+            shuffle.clone(),
+            cells,
+            config.fail_after,
+            Load::new(config.load_probability),
+        ));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-        let threads = start_slots(
-            &runner,
-            &config.environment,
-            config.slots,
-            config.pace,
-            &tasks,
-        )?;
+        let threads = start_slots(&slots, &config.environment, config.pace, &tasks)?;
         let (registered, watched) = watch::channel(None);
         let shut_out = ShutOut::default();
         if let Some(address) = config.metrics {
@@ -161,7 +161,8 @@ impl Worker {
             attempts: attempts.clone(),
             dir: dir.clone(),
             leader: leader.clone(),
-            runner: runner.clone(),
+            services: services.clone(),
+            slots,
             shuffle: shuffle.clone(),
             blocks: blocks.clone(),
             shut_out,
@@ -177,7 +178,7 @@ impl Worker {
             registered: watched,
             leader,
             dir,
-            runner,
+            services,
             attempts,
             shuffle,
             blocks,
@@ -266,7 +267,7 @@ impl WorkerHandle {
         if tokio::time::timeout(END_DEADLINE, joined).await.is_err() {
             tracing::warn!("an attempt does not stop; shutdown goes on without it");
         }
-        let forgotten = self.runner.forget_objects(&self.dir.temporary_jobs());
+        let forgotten = delete_leftover_objects(&self.services, &self.dir.temporary_jobs());
         if tokio::time::timeout(END_DEADLINE, forgotten).await.is_err() {
             tracing::warn!("an object store does not answer; staged parts stay there");
         }
@@ -366,16 +367,15 @@ fn open_blocks(
 
 /// Starts the slots. Returns their threads; slots that are tasks have none.
 fn start_slots(
-    runner: &Arc<Runner>,
+    slots: &Arc<Slots>,
     environment: &Environment,
-    count: u32,
     pace: fn() -> Duration,
     tasks: &TaskTracker,
 ) -> Result<Vec<Thread<()>>, StartError> {
     match environment.threads {
-        Threads::Own => runner.start(count).map_err(StartError::Thread),
+        Threads::Own => slots.start().map_err(StartError::Thread),
         Threads::Callers => {
-            runner.start_here(count, tasks.clone(), pace);
+            slots.start_async(tasks.clone(), pace);
             Ok(Vec::new())
         }
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use vivat_client::json;
 use vivat_files::source::Preview;
-use vivat_shared::job::{InputFormat, JobSpec};
-use vivat_shared::task_settings::{self, REUSE, is_map_only};
+use vivat_shared::job::{InputFormat, JobSpec, StepKind};
+use vivat_shared::task_settings::{self, REUSE};
 use vivat_view::quantity::{ByteSize, counted};
 
 use super::plan_reuse::Reuse;
@@ -119,12 +119,14 @@ impl Plan<'_> {
         lines.push(("format", cut));
         for (number, step) in spec.steps.iter().enumerate() {
             let parts = counted(step.reducers.into(), "part");
-            let mut text = match self.steps[number].splits {
-                _ if is_map_only(step) => "no shuffle".to_owned(),
-                _ if step.has_stages() => "a query, whose plan decides on the stages".to_owned(),
-                Some(_) if unlisted > 0 => parts,
-                Some(splits) => format!("{}, {parts}", counted(splits.into(), "split")),
-                None => format!("what step {number} writes, {parts}"),
+            let mut text = match (step.kind(), self.steps[number].splits) {
+                (StepKind::PerInput, _) => "no shuffle".to_owned(),
+                (StepKind::Query, _) => "a query, whose plan decides on the stages".to_owned(),
+                (StepKind::Shuffle, Some(_)) if unlisted > 0 => parts,
+                (StepKind::Shuffle, Some(splits)) => {
+                    format!("{}, {parts}", counted(splits.into(), "split"))
+                }
+                (StepKind::Shuffle, None) => format!("what step {number} writes, {parts}"),
             };
             if step.rounds_max > 1 {
                 text += &format!(", at most {} rounds", step.rounds_max);

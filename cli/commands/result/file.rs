@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use vivat_files::output::is_mount_point;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::FinalOutput;
-use vivat_shared::job::InputFormat;
+use vivat_shared::job::{InputFormat, StepKind};
 use vivat_shared::query::{JOINED_PARTS, PARTS_FORMAT};
 use vivat_view::failure::Failure;
 use vivat_view::query::{NoTable, no_table};
@@ -54,7 +54,7 @@ impl ResultFile {
         let query = draft
             .steps
             .last_mut()
-            .filter(|step| vivat_view::query::runs_as_query(step));
+            .filter(|step| step.kind() == StepKind::Query);
         let of_parts = match format {
             ResultFormat::Spreadsheet => ResultFormat::Csv,
             other => other,
@@ -182,7 +182,7 @@ pub fn encode_on_all_cores(app: &App, draft: &mut Draft) {
     if let Some(step) = draft.steps.last_mut()
         && app.cluster.is_none()
         && is_local
-        && vivat_view::query::runs_as_query(step)
+        && step.kind() == StepKind::Query
     {
         step.parameters
             .insert(JOINED_PARTS.to_owned(), true.to_string());

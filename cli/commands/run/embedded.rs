@@ -22,7 +22,7 @@ use vivat_master::raft::RaftLimits;
 use vivat_shared::commands::CommandRules;
 use vivat_shared::identity::{Access, Role};
 use vivat_shared::ids::Seat;
-use vivat_shared::job::StepSpec;
+use vivat_shared::job::{StepKind, StepSpec};
 use vivat_shared::resources::Resources;
 use vivat_shared::shown::with_sources;
 use vivat_view::failure::Failure;
@@ -193,7 +193,7 @@ fn start_worker(
             .map_err(|error| no_start(&error))?;
     }
     let mut memory_bytes = MEMORY_BYTES.min(half_bytes);
-    if steps.iter().all(vivat_view::query::runs_as_query) {
+    if steps.iter().all(|step| step.kind() == StepKind::Query) {
         memory_bytes = half_bytes;
         // What passes between stages crosses no network, and is deleted soon.
         config.segment_compression = SegmentCompression::None;

@@ -14,8 +14,7 @@ use vivat_programs::OracleInput;
 use vivat_programs::tables::folders;
 use vivat_shared::attempt::InputFile;
 use vivat_shared::ids::{ClusterId, JobId};
-use vivat_shared::job::{InputFormat, StepInput, StepSpec};
-use vivat_shared::task_settings::is_map_only;
+use vivat_shared::job::{InputFormat, StepInput, StepKind, StepSpec};
 use vivat_view::failure::Failure;
 
 use super::directory::{directory_output, first_attempt};
@@ -26,7 +25,11 @@ use crate::process::temporary::TemporaryDir;
 
 /// Runs the job. The result goes to standard output, or into one part of an output directory.
 pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
-    if draft.steps.iter().any(is_map_only) {
+    if draft
+        .steps
+        .iter()
+        .any(|step| step.kind() == StepKind::PerInput)
+    {
         return Err(Failure::usage(
             "--sequential runs no step without a shuffle",
         ));

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use toml::{Table, Value};
 use vivat_shared::job::{
     ATTEMPTS_DEFAULT, InputPattern, JobSpec, OutputLocation, PRIORITY_DEFAULT, Policy,
-    REDUCERS_DEFAULT, SPLIT_BYTES_DEFAULT, StepInput, StepSpec, Visibility,
+    REDUCERS_DEFAULT, SPLIT_BYTES_DEFAULT, StepInput, StepKind, StepSpec, Visibility,
 };
 use vivat_shared::notify::Notify;
 use vivat_shared::reading::{PREFIX, Reading};
@@ -226,7 +226,7 @@ fn steps(spec: &JobSpec, typed: &Submission) -> Vec<Table> {
 
 /// Returns false if a step has no reducers whatever the user says.
 fn has_reducers(step: &StepSpec) -> bool {
-    !crate::query::runs_as_query(step) && !crate::query::is_each(step)
+    step.kind() != StepKind::Query && !crate::query::is_each(step)
 }
 
 fn step_name(place: usize) -> String {

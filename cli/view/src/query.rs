@@ -6,11 +6,10 @@ use vivat_programs::tables::question::Question;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::EACH_PROGRAM;
 pub use vivat_shared::commands::reads_batches;
-use vivat_shared::job::{InputFormat, StepInput, StepSpec};
+use vivat_shared::job::{InputFormat, StepInput, StepKind, StepSpec};
 use vivat_shared::query::{KEY_ORDER, PARTS_FORMAT, PROGRAM, QUERY};
 use vivat_shared::reading::TABLE_OF_STEP;
 use vivat_shared::shown::shown;
-pub use vivat_shared::task_settings::runs_as_query;
 
 /// Returns true if a step is a query. A binary's own program may have that name instead.
 pub fn is_query(step: &StepSpec) -> bool {
@@ -31,7 +30,7 @@ pub fn reads_input(steps: &[StepSpec]) -> bool {
 /// Returns true if the steps that read the job's input run as queries, or take whole files.
 pub fn has_no_maps(steps: &[StepSpec]) -> bool {
     let mut readers = steps.iter().filter(|step| step.input == StepInput::Job);
-    readers.all(|step| runs_as_query(step) || is_each(step))
+    readers.all(|step| step.kind() == StepKind::Query || is_each(step))
 }
 
 /// Returns the step that runs a program over typed tables as a query, if it can.

@@ -1,7 +1,7 @@
 //! Runs real masters, workers and clients on a simulated network, in virtual time.
 //!
 //! There are three masters with the real openraft, storage adapter, services and
-//! leader, two or three workers with their real session, runner and shuffle, and
+//! leader, two or three workers with their real session, slots and shuffle, and
 //! clients with the real channel that follows the leader. Each runs on a host of
 //! turmoil, a network simulator. The seed decides how connections break, and disks lose
 //! data that was not synced. At first, faults are injected. Then all faults end, every

@@ -30,7 +30,7 @@ impl Session {
         let mut leadership = self.leader.leadership();
         loop {
             ticks.tick().await;
-            self.runner.reclaim_slots();
+            self.slots.reclaim();
             passed = passed.saturating_add(1);
             // A new leader has not allowed skipping heartbeats yet.
             if leadership.has_changed().unwrap_or(false) {

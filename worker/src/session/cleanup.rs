@@ -12,6 +12,7 @@ use vivat_shared::ids::JobId;
 use super::Session;
 use crate::dir::WorkerDir;
 use crate::held::Held;
+use crate::outputs::cleanup::delete_leftover_objects;
 
 /// The bytes of the segments of each job that keeps its tasks.
 type KeptBytes = BTreeMap<JobId, u64>;
@@ -44,8 +45,8 @@ impl Session {
         let busy = self.attempts.read(Held::busy_jobs);
         ended.retain(|job| !busy.contains(job));
         kept.retain(|job| !busy.contains(job));
-        self.runner.forget_jobs(&[&ended[..], &kept[..]].concat());
-        tokio::spawn(self.runner.forget_objects(&ended));
+        self.services.forget_jobs(&[&ended[..], &kept[..]].concat());
+        tokio::spawn(delete_leftover_objects(&self.services, &ended));
         let (dir, known) = (self.dir.clone(), state.kept.clone());
         let deletion = dir.threads().run(move || {
             delete(&dir, &ended);

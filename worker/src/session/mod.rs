@@ -31,13 +31,14 @@ use vivat_proto::v1;
 use vivat_shared::ids::{AttemptId, ClusterId, WorkerEpoch};
 use vivat_shared::job::HostIdentity;
 
+use crate::attempt::Services;
 use crate::blocks::Blocks;
 use crate::dir::{DirError, WorkerDir};
 use crate::leader::{another_leader, is_stale};
 use crate::limits::Limits;
-use crate::runner::Runner;
 use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::Shuffle;
+use crate::slots::Slots;
 
 pub(crate) use self::leave::leave;
 pub(crate) use self::shut_out::ShutOut;
@@ -84,7 +85,8 @@ pub(crate) struct Session {
     pub(crate) attempts: Arc<SharedAttempts>,
     pub(crate) dir: Arc<WorkerDir>,
     pub(crate) leader: LeaderClient,
-    pub(crate) runner: Arc<Runner>,
+    pub(crate) services: Arc<Services>,
+    pub(crate) slots: Arc<Slots>,
     pub(crate) shuffle: Arc<Shuffle>,
     pub(crate) blocks: Blocks,
     pub(crate) shut_out: ShutOut,
@@ -101,7 +103,7 @@ impl Session {
     pub(crate) async fn run(&self, mut crashed: Vec<AttemptId>) -> DirError {
         loop {
             let registration = self.register(&crashed).await;
-            self.runner.forget_crashes(&mut crashed);
+            self.slots.forget_crashes(&mut crashed);
             if let Err(error) = self.adopt(registration).await {
                 return error;
             }

@@ -82,7 +82,7 @@ impl Session {
             has_nameless,
         } = told.grants(registration, answer.assignments);
         let (kill, mut take_back) = (attempts(answer.kill), attempts(answer.take_back));
-        let load = self.runner.load;
+        let load = self.slots.load;
         let unwanted = |grant: &&Arc<Grant>| load.hands_back(grant.attempt, grant.spec.policy);
         let unwanted = grants.iter().filter(unwanted);
         take_back.extend(unwanted.map(|grant| grant.attempt));

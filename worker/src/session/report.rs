@@ -16,6 +16,7 @@ use vivat_shared::limits::MESSAGE_BYTES_MAX;
 
 use super::{CALL_TIMEOUT, PAUSE_AFTER_REFUSAL, Registration, Session, SessionEnd, after_error};
 use crate::held::{Grant, Held};
+use crate::outputs::cleanup::discard_output;
 
 const REPORTS_PER_CALL_MAX: usize = 512;
 /// A call takes no further report once it has this size.
@@ -93,10 +94,10 @@ impl Session {
             return any;
         }
         tracing::debug!(reports = refused.len(), "reports refused; files deleted");
-        let runner = self.runner.clone();
+        let services = self.services.clone();
         let discard = move || {
             for grant in refused {
-                runner.discard(&grant);
+                discard_output(&services, &grant);
             }
         };
         // The only error is a panic, which the panic hook has reported.

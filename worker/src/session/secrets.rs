@@ -22,14 +22,14 @@ impl Session {
         &self,
         registration: Registration,
     ) -> Result<Infallible, SessionEnd> {
-        if self.runner.secrets == Secrets::default() {
+        if self.services.secrets == Secrets::default() {
             return std::future::pending().await;
         }
         // It is `None` after a call that may or may not have been recorded.
         let mut recorded = Some(Announcement::default());
         let mut sequence = 0;
         loop {
-            let secrets = self.runner.secrets.clone();
+            let secrets = self.services.secrets.clone();
             if let Ok(current) = self.dir.threads().run(move || secrets.announcement()).await
                 && recorded.as_ref() != Some(&current)
             {
@@ -41,7 +41,7 @@ impl Session {
             }
             tokio::select! {
                 () = tokio::time::sleep(CHECK_INTERVAL) => {}
-                () = self.runner.missing_secrets.noticed() => {}
+                () = self.services.missing_secrets.noticed() => {}
             }
         }
     }
@@ -77,7 +77,7 @@ impl Session {
             return Ok(false);
         }
 
-        self.runner.missing_secrets.allow_handing_back();
+        self.services.missing_secrets.allow_handing_back();
         tracing::info!(secrets = secrets.0.len(), "secrets announced");
         if let Some(first) = left_out.first() {
             tracing::error!(

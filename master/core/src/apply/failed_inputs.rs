@@ -5,8 +5,8 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::compat::Figures;
 use vivat_shared::failed_inputs::FIRST_INPUTS;
 use vivat_shared::ids::AttemptId;
+use vivat_shared::job::StepKind;
 use vivat_shared::logs::AttemptLog;
-use vivat_shared::task_settings::is_map_only;
 
 use super::Context;
 use super::effects::fail_job;
@@ -14,9 +14,9 @@ use crate::level::Level;
 use crate::state::{Job, State};
 
 /// Returns the job if its step has no shuffle. Older masters have no such steps.
-fn map_only_job(state: &State, attempt: AttemptId) -> Option<&Job> {
+fn per_input_job(state: &State, attempt: AttemptId) -> Option<&Job> {
     let job = state.job(attempt.job());
-    job.filter(|job| job.current_step().is_some_and(is_map_only))
+    job.filter(|job| job.current_kind() == Some(StepKind::PerInput))
 }
 
 /// Returns true if the attempt's log lists failed inputs.
@@ -26,12 +26,12 @@ pub(super) fn lists_failed_inputs(state: &State, attempt: AttemptId, outcome: &O
     };
     let has_list =
         state.level >= Level::V0_5 && log.as_ref().is_some_and(AttemptLog::lists_failed_inputs);
-    (has_list || Figures(counters).lists_failed_inputs()) && map_only_job(state, attempt).is_some()
+    (has_list || Figures(counters).lists_failed_inputs()) && per_input_job(state, attempt).is_some()
 }
 
 /// Fails a job whose first inputs have all failed: the fault is probably in its command.
 pub(super) fn check_first_inputs(context: &mut Context<'_>, attempt: AttemptId) {
-    let job = map_only_job(context.state, attempt);
+    let job = per_input_job(context.state, attempt);
     if job.is_some_and(|job| job.first_inputs_failed() >= FIRST_INPUTS) {
         let detail = format!("its first {FIRST_INPUTS} inputs all failed");
         fail_job(context, attempt.job(), FailureCause::Program { detail });

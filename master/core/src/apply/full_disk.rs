@@ -5,7 +5,7 @@
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, WorkerId};
-use vivat_shared::task_settings::runs_as_query;
+use vivat_shared::job::StepKind;
 
 use crate::level::Level;
 use crate::state::State;
@@ -24,7 +24,7 @@ pub(super) fn fills_disk_alone(
     let Some(job) = state.job(attempt.job()) else {
         return false;
     };
-    let is_query = job.current_step().is_some_and(runs_as_query);
+    let is_query = job.current_kind() == Some(StepKind::Query);
     let is_alone = state
         .worker(worker)
         .is_some_and(|worker| worker.running.iter().all(|other| *other == attempt));

@@ -10,12 +10,11 @@ use vivat_shared::commands::{
 use vivat_shared::features::{FEATURES_LABEL, Feature};
 use vivat_shared::files::OPEN_FILES_LABEL;
 use vivat_shared::ids::{TaskId, TaskKind};
-use vivat_shared::job::JobSpec;
+use vivat_shared::job::{JobSpec, StepKind};
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::permission::refusal;
 use vivat_shared::resources::Resources;
 use vivat_shared::settings::{COMMAND_NETWORK_LABEL, KEEPS_CREDENTIALS_LABEL};
-use vivat_shared::task_settings::is_map_only;
 use vivat_shared::view::RELEASE_LABEL;
 
 use crate::state::{Job, Worker};
@@ -81,6 +80,6 @@ pub(crate) fn permits_for_job(worker: &Worker, job: &Job, task: TaskId) -> bool 
 fn knows_plan(worker: &Worker, job: &Job) -> bool {
     job.active().is_none_or(|active| {
         active.stages.release.admits(worker)
-            || job.current_step().is_some_and(is_map_only) && !active.stages.is_survey()
+            || job.current_kind() == Some(StepKind::PerInput) && !active.stages.is_survey()
     })
 }

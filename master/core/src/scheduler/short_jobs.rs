@@ -7,10 +7,9 @@
 use vivat_shared::commands::runs_commands;
 use vivat_shared::compat::{self, Figures};
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
-use vivat_shared::job::StepSpec;
+use vivat_shared::job::{StepKind, StepSpec};
 use vivat_shared::resources::Resources;
 use vivat_shared::stage::ReplanReason;
-use vivat_shared::task_settings::runs_as_query;
 
 use super::input_availability::{InputAvailability, input_availability, retry_availability};
 use super::turns::Turns;
@@ -77,7 +76,7 @@ fn is_small(job: &Job, active: &Active, step: &StepSpec) -> bool {
         .fold(0, u64::saturating_add);
     let round = active.round();
     // A query may skip most of its input, but maps read all of it.
-    (job.input_bytes <= SHORT_INPUT_BYTES_MAX || runs_as_query(step))
+    (job.input_bytes <= SHORT_INPUT_BYTES_MAX || step.kind() == StepKind::Query)
         && elapsed_us <= SHORT_ELAPSED_US_MAX
         && round.maps.len().max(round.reduces.len()) <= SHORT_TASKS_MAX
 }
@@ -87,7 +86,7 @@ fn is_small(job: &Job, active: &Active, step: &StepSpec) -> bool {
 fn looks_at_tables(active: &Active, step: &StepSpec) -> bool {
     let stages = &active.stages;
     let is_one_task = matches!(&stages.planned[..], [only] if only.tasks_max == 1);
-    runs_as_query(step) && (stages.is_survey() || is_one_task)
+    step.kind() == StepKind::Query && (stages.is_survey() || is_one_task)
 }
 
 /// Chooses grants for spare slots: one for each short job that has no attempt, in the usual turns.

@@ -28,7 +28,9 @@ use vivat_shared::attempt::{Counters, OutputIdentity, SkippedRecord};
 use vivat_shared::cause::JobFailure;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, RoundId, TaskId, TaskKind, WorkerEpoch};
-use vivat_shared::job::{HostIdentity, JobSpec, OutputLocation, StepInput, StepSpec, Visibility};
+use vivat_shared::job::{
+    HostIdentity, JobSpec, OutputLocation, StepInput, StepKind, StepSpec, Visibility,
+};
 use vivat_shared::logs::log_dataset;
 use vivat_shared::stage::StageOutline;
 use vivat_shared::view::{AttemptCounts, JobState, RoundView, TaskCounts};
@@ -531,6 +533,12 @@ impl Job {
     pub fn current_step(&self) -> Option<&StepSpec> {
         let step = self.active()?.round().id.step;
         self.spec.steps.get(usize::from(step))
+    }
+
+    /// Returns the kind of the step of its current round.
+    #[must_use]
+    pub fn current_kind(&self) -> Option<StepKind> {
+        self.current_step().map(StepSpec::kind)
     }
 
     /// Returns true if a round belongs to a step with stages.

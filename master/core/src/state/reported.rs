@@ -8,9 +8,9 @@ use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::compat::{self, Figures};
 use vivat_shared::details::{Details, Scope};
 use vivat_shared::ids::{JobId, TaskKind};
+use vivat_shared::job::StepKind;
 use vivat_shared::limits::{COUNTERS_MAX, NAME_BYTES_MAX};
 use vivat_shared::run_time::RunReport;
-use vivat_shared::task_settings::runs_as_query;
 
 use super::{FinishedStage, Job, State};
 use crate::level::Level;
@@ -154,7 +154,7 @@ impl Job {
             return;
         }
 
-        let is_query = self.current_step().is_some_and(runs_as_query);
+        let is_query = self.current_kind() == Some(StepKind::Query);
         let round = &mut self.reported.current;
         round.first_inputs_failed = round
             .first_inputs_failed

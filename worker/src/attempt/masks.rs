@@ -1,0 +1,156 @@
+//! Gives commands the variables of their job's secrets, and remembers the values to mask.
+//!
+//! A replaced value stays masked until the job ends: it may be valid still, and be in a record.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use vivat_exec::Mask;
+use vivat_files::secrets::JobSecrets;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::ids::JobId;
+use vivat_shared::job::JobSpec;
+
+/// A worker does not learn of the end of every job, so the least recently used ones are dropped.
+const JOBS_MAX: usize = 256;
+
+/// The masks of the running jobs that name secrets, the most recently used first.
+#[derive(Debug, Default)]
+pub(super) struct MaskCache(Mutex<Vec<(JobId, Arc<Mutex<Masks>>)>>);
+
+#[derive(Default)]
+struct Masks {
+    /// What the latest command got. Most commands get the same, which is masked already.
+    latest: BTreeMap<String, String>,
+    /// The values that commands have got.
+    commands: Mask,
+    /// Also the keys for object stores, which a server may quote in an error.
+    failures: Mask,
+}
+
+impl fmt::Debug for Masks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Masks").finish_non_exhaustive()
+    }
+}
+
+impl MaskCache {
+    /// Returns the secrets of an attempt that begins now.
+    pub(crate) fn attach(&self, job: JobId, secrets: JobSecrets) -> MaskedSecrets {
+        if secrets.is_empty() {
+            return MaskedSecrets::default();
+        }
+        let mut jobs = self.0.lock();
+        let index = jobs.iter().position(|(known, _)| *known == job);
+        let masks = index.map(|index| jobs.remove(index).1).unwrap_or_default();
+        jobs.insert(0, (job, masks.clone()));
+        jobs.truncate(JOBS_MAX);
+        drop(jobs);
+
+        let masked = MaskedSecrets { secrets, masks };
+        masked.note_values();
+        // Commands on other workers may have put them into records.
+        let _noted = masked.variables();
+        masked
+    }
+
+    pub(crate) fn forget(&self, jobs: &[JobId]) {
+        self.0.lock().retain(|(job, _)| !jobs.contains(job));
+    }
+}
+
+/// The secrets of a job. Whatever they give out is masked from then on.
+#[derive(Debug, Default)]
+pub(crate) struct MaskedSecrets {
+    secrets: JobSecrets,
+    masks: Arc<Mutex<Masks>>,
+}
+
+impl MaskedSecrets {
+    /// Returns the variables for a command that starts now.
+    pub(crate) fn variables(&self) -> Result<BTreeMap<String, String>, String> {
+        let variables = self
+            .secrets
+            .variables()
+            .map_err(|error| error.to_string())?;
+        let mut masks = self.masks.lock();
+        if masks.latest != variables {
+            masks.commands.add(&variables);
+            masks.failures.add(&variables);
+            masks.latest.clone_from(&variables);
+        }
+        Ok(variables)
+    }
+
+    /// Returns what to mask in the logs of commands.
+    pub(crate) fn masked_texts(&self) -> Arc<[String]> {
+        self.masks.lock().commands.texts()
+    }
+
+    /// Returns an error if a variable has two sources. A plan asks, so that no task starts in vain.
+    pub(crate) fn check_variables(&self, spec: &JobSpec) -> Result<(), FailureCause> {
+        let variables = self.variables();
+        for step in &spec.steps {
+            let detail = match &variables {
+                Ok(variables) => variables
+                    .keys()
+                    .find(|name| step.parameters.contains_key(&format!("env.{name}")))
+                    .map(|name| format!("both a secret and env.{name} set {name}: remove one")),
+                Err(detail) => Some(detail.clone()),
+            };
+            if let Some(detail) = detail {
+                return Err(FailureCause::InvalidParameter {
+                    program: step.program.clone(),
+                    parameter: "secret".to_owned(),
+                    detail,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn note_values(&self) {
+        // A secret that is gone has no new values.
+        let secrets = self.secrets.current().unwrap_or_default();
+        let variables = secrets.iter().flat_map(|secret| &secret.env);
+        self.masks.lock().failures.add(variables);
+    }
+
+    /// Returns a message without the values.
+    pub(crate) fn mask(&self, text: &str) -> String {
+        self.note_values();
+        self.masks.lock().failures.text(text)
+    }
+
+    /// Returns a cause without the values. Its paths stay, because the job's owner has typed them.
+    pub(crate) fn mask_cause(&self, mut cause: FailureCause) -> FailureCause {
+        match &mut cause {
+            FailureCause::InputUnreadable { detail, .. }
+            | FailureCause::InputChanged { detail, .. }
+            | FailureCause::InvalidInput { detail, .. }
+            | FailureCause::InputUnreachable { detail, .. }
+            | FailureCause::InvalidParameter { detail, .. }
+            | FailureCause::OutputUnwritable { detail, .. }
+            | FailureCause::CommandNotFound { detail, .. }
+            | FailureCause::PlanTooLarge { detail }
+            | FailureCause::Program { detail }
+            | FailureCause::Storage { detail }
+            | FailureCause::Internal { detail }
+            | FailureCause::Refused { detail }
+            | FailureCause::Panicked { message: detail }
+            | FailureCause::DiskFull { what: detail } => *detail = self.mask(detail),
+            FailureCause::OutputConflict(conflict) => conflict.reason = self.mask(&conflict.reason),
+            FailureCause::InputNotFound { .. }
+            | FailureCause::InputIsDirectory { .. }
+            | FailureCause::ProgramNotFound { .. }
+            | FailureCause::OutputExists { .. }
+            | FailureCause::WorkerCrashed
+            | FailureCause::LostTooOften { .. }
+            | FailureCause::JobTimeout { .. }
+            | FailureCause::TooManySkipped { .. } => {}
+        }
+        cause
+    }
+}

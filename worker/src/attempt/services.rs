@@ -1,0 +1,138 @@
+//! The parts of a worker that all its attempts share.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use vivat_client::LeaderClient;
+use vivat_engine::SegmentCompression;
+use vivat_files::remote::{Stores, Waiting};
+use vivat_files::rules::Rules;
+use vivat_files::secrets::{OwnCredentials, Secrets};
+use vivat_shared::ids::JobId;
+use vivat_shared::networks::Networks;
+
+use super::broadcast::Broadcasts;
+use super::masks::MaskCache;
+use super::programs::Programs;
+use super::secrets::MissingSecrets;
+use super::side_files::SideFileCache;
+use crate::blocks::Blocks;
+use crate::datasets::{BlockLists, Replicator};
+use crate::dir::WorkerDir;
+use crate::held::{Grant, ShortWork};
+use crate::shared_attempts::SharedAttempts;
+
+/// The memory of the spare slot. It is part of what a worker needs beyond `--memory`.
+const SPARE_MEMORY_BYTES: usize = 32 * 1024 * 1024;
+
+/// The parts of a worker that all its attempts share.
+#[derive(Debug)]
+pub(crate) struct Services {
+    pub(crate) attempts: Arc<SharedAttempts>,
+    pub(crate) dir: Arc<WorkerDir>,
+    pub(crate) leader: LeaderClient,
+    pub(crate) blocks: Blocks,
+    pub(crate) runtime: Handle,
+    pub(crate) rules: Arc<Rules>,
+    /// The number of ordinary slots.
+    pub(crate) slot_count: u32,
+    pub(crate) slot_memory_bytes: usize,
+    pub(crate) segment_compression: SegmentCompression,
+    /// The stores of jobs without secrets. Attempts use [`Self::stores`].
+    pub(crate) default_stores: Arc<Stores>,
+    pub(crate) secrets: Secrets,
+    pub(crate) missing_secrets: MissingSecrets,
+    /// The URLs that jobs with secrets write to, for cleaning up. They are not noted on disk,
+    /// because after a restart the worker would go there with its own credentials.
+    pub(crate) secret_outputs: Mutex<HashMap<JobId, (String, Arc<Stores>)>>,
+    pub(crate) block_lists: Arc<BlockLists>,
+    pub(super) programs: Programs,
+    pub(super) broadcasts: Broadcasts,
+    pub(super) side_files: SideFileCache,
+    pub(super) masks: MaskCache,
+}
+
+/// What [`Services`] are created from.
+pub(crate) struct ServicesConfig {
+    pub(crate) attempts: Arc<SharedAttempts>,
+    pub(crate) dir: Arc<WorkerDir>,
+    pub(crate) leader: LeaderClient,
+    pub(crate) blocks: Blocks,
+    pub(crate) runtime: Handle,
+    pub(crate) rules: Arc<Rules>,
+    pub(crate) slot_count: u32,
+    pub(crate) slot_memory_bytes: usize,
+    pub(crate) segment_compression: SegmentCompression,
+    pub(crate) programs: Programs,
+    /// The networks that URLs of jobs may lead to.
+    pub(crate) networks: Networks,
+    pub(crate) secrets: Secrets,
+    pub(crate) own_credentials: OwnCredentials,
+}
+
+impl Services {
+    pub(crate) fn new(config: ServicesConfig) -> Self {
+        let stores = Stores::new(config.networks, config.own_credentials, &config.secrets);
+        Self {
+            attempts: config.attempts,
+            dir: config.dir,
+            block_lists: Arc::new(BlockLists::new(config.leader.clone())),
+            leader: config.leader,
+            blocks: config.blocks,
+            runtime: config.runtime,
+            rules: config.rules,
+            slot_count: config.slot_count,
+            slot_memory_bytes: config.slot_memory_bytes,
+            segment_compression: config.segment_compression,
+            default_stores: Arc::new(stores),
+            secrets: config.secrets,
+            missing_secrets: MissingSecrets::default(),
+            secret_outputs: Mutex::default(),
+            programs: config.programs,
+            broadcasts: Broadcasts::default(),
+            side_files: SideFileCache::default(),
+            masks: MaskCache::default(),
+        }
+    }
+
+    /// Returns the memory of an attempt. In the spare slot it has less, unless it could not run
+    /// again with more.
+    pub(crate) fn memory_bytes(&self, grant: &Grant) -> usize {
+        let began_in_spare = grant.began_in_spare.load(Ordering::Relaxed);
+        if began_in_spare && grant.short == Some(ShortWork::Repeatable) {
+            self.slot_memory_bytes.min(SPARE_MEMORY_BYTES)
+        } else {
+            self.slot_memory_bytes
+        }
+    }
+
+    /// Drops what is cached for jobs that have ended.
+    pub(crate) fn forget_jobs(&self, jobs: &[JobId]) {
+        self.programs.forget(jobs);
+        self.broadcasts.forget(jobs);
+        self.block_lists.forget_ended(jobs);
+        self.side_files.forget(jobs);
+        self.masks.forget(jobs);
+    }
+
+    /// Returns the handle that an attempt's thread uses to wait for remote calls.
+    pub(crate) fn waiting(&self, grant: &Grant) -> Waiting {
+        Waiting {
+            runtime: self.runtime.clone(),
+            stopped: grant.stopped.clone(),
+        }
+    }
+
+    /// Returns the writer of an attempt's blocks, which also makes their copies.
+    pub(crate) fn replicator<'r>(&'r self, grant: &'r Grant) -> Replicator<'r> {
+        Replicator {
+            blocks: &self.blocks,
+            leader: &self.leader,
+            stalls: &grant.stalls,
+            worker: grant.worker.worker,
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Side files of jobs, fetched once for each worker and job, and again for a retry.
+//!
+//! A file that this machine can read by its path is read in place. A file in a dataset or at a URL
+//! is copied to the job's scratch directory, and deleted with the job.
+
+use std::collections::HashMap;
+use std::fs::{self, File, Permissions};
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use vivat_engine::{InputOpener, InputReader};
+use vivat_files::datasets::PlannedFile;
+use vivat_files::source::list_remote;
+use vivat_mapreduce::SideFiles;
+use vivat_shared::attempt::InputFile;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::ids::{DatasetId, JobId};
+use vivat_shared::job::{SideFile, is_url};
+use vivat_shared::limits::STREAM_CHUNK_BYTES;
+
+use super::Attempt;
+use super::fault::Fault;
+use super::opener::{Opener, input_cause, input_changed, reader_fault};
+use crate::held::Grant;
+
+/// The side files of one job, or `None` until an attempt has fetched them. That attempt holds the
+/// lock, so that the others wait.
+type FetchedFiles = Arc<Mutex<Option<Arc<SideFiles>>>>;
+
+/// The side files of running jobs. The first attempt that needs them fetches them.
+#[derive(Debug, Default)]
+pub(super) struct SideFileCache {
+    jobs: Mutex<HashMap<(JobId, u32), FetchedFiles>>,
+}
+
+impl SideFileCache {
+    fn of_job(&self, grant: &Grant) -> FetchedFiles {
+        let job = (grant.attempt.job(), grant.retries);
+        self.jobs.lock().entry(job).or_default().clone()
+    }
+
+    pub(super) fn forget(&self, jobs: &[JobId]) {
+        self.jobs.lock().retain(|(job, _), _| !jobs.contains(job));
+    }
+}
+
+const SIDE_FILE: &str = "a side file";
+
+/// Returns the local paths of all side files of an attempt's job.
+pub(crate) fn fetch_side_files(attempt: &Attempt<'_>) -> Result<Arc<SideFiles>, Fault> {
+    if attempt.spec.side_files.is_empty() {
+        return Ok(Arc::default());
+    }
+    let of_job = attempt.services.side_files.of_job(attempt.grant);
+    let mut fetched = of_job.lock();
+    if let Some(files) = &*fetched {
+        return Ok(files.clone());
+    }
+    let paths = attempt
+        .spec
+        .side_files
+        .iter()
+        .enumerate()
+        .map(|(number, file)| Ok((file.name.clone(), fetch_side_file(attempt, number, file)?)));
+    let files: Arc<SideFiles> = Arc::new(paths.collect::<Result<_, Fault>>()?);
+    *fetched = Some(files.clone());
+    Ok(files)
+}
+
+fn fetch_side_file(
+    attempt: &Attempt<'_>,
+    number: usize,
+    file: &SideFile,
+) -> Result<PathBuf, Fault> {
+    let location = &file.location;
+    let display = location.display.as_str();
+    if location.dataset().is_none() && !is_url(&location.path) {
+        let path = PathBuf::from(&location.path);
+        attempt.services.rules.side_file(&path, display)?;
+        return match fs::metadata(&path).and_then(|_| File::open(&path)) {
+            Ok(_) => Ok(path),
+            Err(error) => Err(input_cause(display, error).into()),
+        };
+    }
+    let scratch = attempt
+        .services
+        .dir
+        .job_scratch(attempt.id.job())
+        .map_err(attempt.disk_fault(SIDE_FILE))?;
+    let path = scratch.join(format!("side-{number}-{}", attempt.grant.retries));
+    let dataset = attempt.grant.side_datasets.get(number).copied().flatten();
+    let (mut reader, bytes) = match dataset {
+        Some(dataset) => open_dataset_file(attempt, dataset, display)?,
+        None => open_url(attempt, file)?,
+    };
+    let new = path.with_extension("new");
+    let mut copy = File::create(&new).map_err(attempt.disk_fault(SIDE_FILE))?;
+    let mut piece = vec![0; STREAM_CHUNK_BYTES];
+    let mut at = 0;
+    while at < bytes {
+        let read = reader
+            .read_at(&mut piece, at)
+            .map_err(|error| reader_fault(display, error))?;
+        if read == 0 {
+            return Err(input_changed(
+                display,
+                format!("it ends at {at} of {bytes} bytes"),
+            ));
+        }
+        at += read as u64;
+        copy.write_all(&piece[..read])
+            .map_err(attempt.disk_fault(SIDE_FILE))?;
+    }
+    // The file may be a command, so it must be executable.
+    fs::set_permissions(&new, Permissions::from_mode(0o755))
+        .and_then(|()| fs::rename(&new, &path))
+        .map_err(attempt.disk_fault(SIDE_FILE))?;
+    Ok(path)
+}
+
+/// Opens a dataset that must have one file. Returns the reader and the file's size.
+pub(crate) fn open_dataset_file(
+    attempt: &Attempt<'_>,
+    dataset: DatasetId,
+    display: &str,
+) -> Result<(Box<dyn InputReader>, u64), Fault> {
+    let listing = vivat_files::datasets::files(&attempt.services.leader, dataset, display);
+
+    let PlannedFile { file, blocks, .. } = single_file(attempt.wait(listing)??, display)?;
+    let opener = Opener::with_blocks(attempt, &blocks.located, blocks.start);
+    let reader = opener
+        .open(&file)
+        .map_err(|error| reader_fault(display, error))?;
+    Ok((reader, file.bytes))
+}
+
+pub(crate) fn describe_url(attempt: &Attempt<'_>, file: &SideFile) -> Result<InputFile, Fault> {
+    let listed = list_remote(&attempt.stores(), &file.location, &attempt.waiting())
+        .map_err(|cause| attempt.unless_stopped(cause))?;
+    Ok(single_file(listed, &file.location.display)?.file)
+}
+
+fn open_url(attempt: &Attempt<'_>, file: &SideFile) -> Result<(Box<dyn InputReader>, u64), Fault> {
+    let display = file.location.display.as_str();
+    let planned = describe_url(attempt, file)?;
+    let mut reader = Opener::new(attempt)
+        .open(&planned)
+        .map_err(|error| reader_fault(display, error))?;
+    reader.expect(0..planned.bytes);
+    Ok((reader, planned.bytes))
+}
+
+fn single_file(files: Vec<PlannedFile>, display: &str) -> Result<PlannedFile, Fault> {
+    let found = files.len();
+    let mut files = files.into_iter();
+    match (files.next(), found) {
+        (Some(planned), 1) => Ok(planned),
+        (_, found) => Err(FailureCause::InvalidInput {
+            path: display.to_owned(),
+            detail: format!("a side file must be one file, but this names {found}"),
+        }
+        .into()),
+    }
+}

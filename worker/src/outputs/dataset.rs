@@ -1,0 +1,59 @@
+//! Writes blocks of an attempt into a dataset: a part, or a large broadcast.
+
+use std::io::{self, Write};
+
+use vivat_shared::attempt::ClosedBroadcast;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::ids::DatasetId;
+use vivat_shared::job::OutputLocation;
+use vivat_shared::limits::BROADCAST_INLINE_BYTES_MAX;
+
+use crate::attempt::broadcast::BROADCAST;
+use crate::attempt::{Attempt, Fault};
+use crate::datasets::{DatasetPart, PartOrder};
+
+/// Begins a part that the attempt writes into a dataset.
+pub(super) fn begin_dataset_part<'p>(
+    attempt: &'p Attempt<'_>,
+    output: DatasetId,
+    partition: u32,
+) -> DatasetPart<'p> {
+    DatasetPart::new(PartOrder {
+        replicator: attempt.services.replicator(attempt.grant),
+        stopped: &attempt.grant.stopped,
+        output,
+        partition,
+        attempt: attempt.id.number,
+    })
+}
+
+/// Prepares a broadcast for the report. A large one becomes blocks of a partition of `output`,
+/// on this worker and on those that the leader names.
+pub(crate) fn store_broadcast(
+    attempt: &Attempt<'_>,
+    (output, partition): (DatasetId, u32),
+    bytes: Vec<u8>,
+) -> Result<ClosedBroadcast, Fault> {
+    if bytes.len() <= BROADCAST_INLINE_BYTES_MAX {
+        return Ok(ClosedBroadcast::Inline(bytes));
+    }
+    let failed = |error| block_fault(attempt, BROADCAST, &error);
+    let mut part = begin_dataset_part(attempt, output, partition);
+    part.write_all(&bytes).map_err(failed)?;
+    Ok(ClosedBroadcast::Stored(part.finish().map_err(failed)?))
+}
+
+/// Returns the fault for a block that could not be written.
+pub(super) fn block_fault(attempt: &Attempt<'_>, what: &str, error: &io::Error) -> Fault {
+    let detail = format!("a block of {what}: {error}");
+    attempt.unless_stopped(FailureCause::Storage { detail })
+}
+
+/// Returns true if the job's result would replace a dataset that has files.
+pub(crate) fn replaces_dataset_files(attempt: &Attempt<'_>) -> Result<bool, Fault> {
+    let OutputLocation::Dataset { name: Some(name) } = &attempt.spec.output else {
+        return Ok(false);
+    };
+    let asking = vivat_files::datasets::has_files(&attempt.services.leader, name);
+    Ok(attempt.wait(asking)??)
+}

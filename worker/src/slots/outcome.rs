@@ -1,0 +1,151 @@
+//! Turns the end of an attempt's work into its outcome, and records that.
+
+use std::sync::atomic::Ordering;
+
+use vivat_shared::attempt::{AttemptFailure, Outcome, Work};
+use vivat_shared::cause::{FailureCause, InputRange};
+use vivat_shared::compat;
+use vivat_shared::details::DiscardedPlan;
+use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
+use vivat_shared::stage::ReplanReason;
+use vivat_shared::timeline::KillReason;
+
+use super::Slots;
+use crate::attempt::log::{KeptLog, keep_log};
+use crate::attempt::slot::Slot;
+use crate::attempt::{CAUSE_BYTES_MAX, Fault, clip};
+use crate::held::{Grant, StartedAttempt};
+use crate::outputs::cleanup::discard_output;
+
+/// How the work of an attempt ended. The outer error is the message of a panic.
+pub(super) type Ended = Result<Result<Outcome, Fault>, String>;
+
+impl Slots {
+    /// Turns the end of the work into an outcome and records it.
+    pub(super) fn end(&self, started: StartedAttempt, slot: &Slot, log: &KeptLog, ended: Ended) {
+        let grant = started.grant.clone();
+        self.die_if_asked(slot.cell);
+        if matches!(ended, Ok(Err(Fault::Cause(_)) | Ok(Outcome::Failed(_)))) {
+            self.services.give_way_if_secret_is_gone(&grant);
+        }
+        let mut outcome = match ended {
+            Ok(_) if grant.awaits_input.load(Ordering::SeqCst) => Outcome::HandedBack,
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(Fault::Stopped)) => Outcome::Killed,
+            Ok(Err(Fault::Outdated(reason))) if self.needs_ordinary_slot(&grant, &reason) => {
+                grant.report.lock().kill_reason = Some(KillReason::SpareMemory);
+                Outcome::Killed
+            }
+            Ok(Err(Fault::Outdated(reason))) => outdated(&grant, &reason),
+            Ok(Err(Fault::Cause(cause))) => {
+                failed(&grant, log.secrets.mask_cause(cause), String::new())
+            }
+            Ok(Err(Fault::BadSegment { map })) => return self.fetch_again(started, map),
+            Err(panic) => self.panicked(&grant, log.secrets.mask(&panic), slot.cell),
+        };
+        keep_log(&self.services, &grant, log, &mut outcome);
+        match &outcome {
+            Outcome::Failed(failure) => tracing::warn!(
+                attempt = %grant.attempt,
+                cause = %failure.cause,
+                "attempt failed"
+            ),
+            outcome => tracing::debug!(attempt = %grant.attempt, ?outcome, "attempt ended"),
+        }
+        let produced = outcome.is_result();
+        if !produced {
+            slot.cache.clear();
+        }
+        let wanted = self.attempts.change(|held| held.finish(&started, outcome));
+        if !wanted || !produced {
+            discard_output(&self.services, &grant);
+        }
+    }
+
+    fn panicked(&self, grant: &Grant, message: String, cell: usize) -> Outcome {
+        if let Err(error) = self.services.dir.clear_slot_scratch(cell) {
+            tracing::warn!(error = %error, "cannot delete what a panic left");
+        }
+        let cause = FailureCause::Panicked {
+            message: message.clone(),
+        };
+        failed(grant, cause, message)
+    }
+
+    fn fetch_again(&self, started: StartedAttempt, map: u32) {
+        tracing::warn!(attempt = %started.grant.attempt, map, "segment is damaged; fetched again");
+        if self.attempts.change(|held| held.fetch_again(&started)) {
+            let fetched = started.fetched.map(|mut fetched| {
+                fetched.give_up(map);
+                fetched
+            });
+            self.shuffle.fetch(started.grant, fetched);
+        } else {
+            discard_output(&self.services, &started.grant);
+        }
+    }
+
+    /// Returns true if a task asks for another plan only because it ran in the spare slot.
+    fn needs_ordinary_slot(&self, grant: &Grant, reason: &ReplanReason) -> bool {
+        let had_less = self.services.memory_bytes(grant) < self.services.slot_memory_bytes;
+        had_less && *reason == ReplanReason::OutOfMemory
+    }
+}
+
+/// Returns the outcome of a task that needs another plan.
+fn outdated(grant: &Grant, reason: &ReplanReason) -> Outcome {
+    if let Work::Stage(work) = &grant.work {
+        let round = grant.attempt.task.round;
+        grant.tell(&DiscardedPlan::new(
+            grant.retries,
+            round,
+            work.stage,
+            reason,
+        ));
+    }
+    Outcome::Outdated {
+        reason: compat::replan_text(reason),
+    }
+}
+
+fn failed(grant: &Grant, mut cause: FailureCause, mut output_tail: String) -> Outcome {
+    if let FailureCause::Program { detail }
+    | FailureCause::Panicked { message: detail }
+    | FailureCause::Internal { detail } = &mut cause
+    {
+        clip(detail, CAUSE_BYTES_MAX);
+    }
+    if let FailureCause::OutputConflict(conflict) = &cause {
+        grant.tell(conflict);
+    }
+    clip(&mut output_tail, OUTPUT_TAIL_BYTES_MAX);
+    let input = match &grant.work {
+        Work::Map {
+            file,
+            combined,
+            split,
+            ..
+        } => Some(InputRange {
+            path: match combined.more.len() {
+                0 => file.display.clone(),
+                1 => format!("{} and 1 other file", file.display),
+                more => format!("{} and {more} other files", file.display),
+            },
+            offset: split.offset,
+            bytes: split.bytes,
+        }),
+        Work::Plan { .. }
+        | Work::PlanStages(_)
+        | Work::Stage(_)
+        | Work::Reduce { .. }
+        | Work::Close { .. }
+        | Work::Commit { .. }
+        | Work::Notify { .. } => None,
+    };
+    Outcome::Failed(AttemptFailure {
+        log: None,
+        cause,
+        input,
+        output_tail,
+    })
+}

@@ -1,0 +1,8 @@
+//! Steps with a shuffle: rounds of a plan, maps, reduces, and perhaps a close.
+//!
+//! These are the attempts. [`crate::shuffle`] moves the segments between them.
+
+pub(crate) mod close;
+pub(crate) mod map;
+pub(crate) mod plan;
+pub(crate) mod reduce;
