@@ -57,6 +57,12 @@ fn crates_with_examples_in_their_docs_run_them() {
 }
 
 #[test]
+fn quick_build_covers_every_crate_of_the_product() {
+    let config = include_str!("../../.cargo/quick.toml");
+    assert_none(&manifests::check_quick_build(&Tree::load(), config));
+}
+
+#[test]
 fn heavy_crates_are_leaves() {
     assert_none(&manifests::check_leaves(&Tree::load()));
 }

@@ -216,6 +216,27 @@ pub fn check_lints(tree: &Tree) -> Vec<String> {
         .collect()
 }
 
+/// Returns the published crates that a configuration of the quick build leaves out.
+pub fn check_quick_build(tree: &Tree, config: &str) -> Vec<String> {
+    let mut violations = Vec::new();
+    for file in manifests(tree) {
+        let manifest = parse(file);
+        let Some(package) = manifest.get("package") else {
+            continue;
+        };
+        // The crates of the product take `publish` from the workspace.
+        let is_published = package.get("publish").is_some_and(toml::Value::is_table);
+        if is_published
+            && let Some(name) = package.get("name").and_then(toml::Value::as_str)
+            && !config.contains(&format!("\n{name} = "))
+        {
+            let why = "each edit would optimize the whole crate again";
+            violations.push(format!(".cargo/quick.toml: lacks `{name}`: {why}"));
+        }
+    }
+    violations
+}
+
 fn manifests(tree: &Tree) -> impl Iterator<Item = &SourceFile> {
     tree.with_suffix("Cargo.toml")
 }
@@ -268,6 +289,14 @@ mod tests {
 
     fn violations(path: &str, text: &str) -> Vec<String> {
         check(&Tree::of(&[(path, text)]))
+    }
+
+    #[test]
+    fn a_crate_that_the_quick_build_lacks_is_named() {
+        let manifest = "[package]\nname = \"vivat-new\"\npublish.workspace = true\n";
+        let tree = Tree::of(&[("new/Cargo.toml", manifest)]);
+        assert_eq!(check_quick_build(&tree, "\nvivat = {}").len(), 1);
+        assert!(check_quick_build(&tree, "\nvivat-new = {}").is_empty());
     }
 
     #[test]
