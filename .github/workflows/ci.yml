@@ -28,7 +28,10 @@ jobs:
           path: |
             ~/.cargo/registry
             ~/.cargo/git
-          key: cargo-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}
+            ~/.cache/vivat-ci
+          # The last path is where .ci/run builds. Each of these files can change how dependencies are built.
+          key: gate-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+          restore-keys: gate-${{ runner.os }}-
       - run: cargo install cargo-deny --locked
       - run: .ci/run
 
