@@ -5,3 +5,4 @@ pub(crate) mod plans;
 pub(crate) mod rules;
 pub(crate) mod syntax;
 pub(crate) mod text_values;
+mod walk;

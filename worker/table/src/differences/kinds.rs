@@ -12,7 +12,7 @@ thread_local! {
 
 /// A row of the manual's table of differences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Difference {
+pub(crate) enum Difference {
     IntegerDivision,
     DecimalDivision,
     DecimalAverage,

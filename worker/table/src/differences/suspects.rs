@@ -1,223 +1,31 @@
-//! Finds the differences that a query can meet, in its text as it was typed.
-//!
-//! A plan cannot tell them: there `desc` equals `desc nulls first`, and `^` equals `xor`.
+//! The differences that a query can meet. `dialect/syntax/suspects.rs` finds them in its text.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
-use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, DateTimeField, ExactNumberInfo, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArguments, OrderBy, OrderByExpr, OrderByKind, OrderByOptions,
-    OrderBySort, Statement, Value, Visit, Visitor,
-};
 use vivat_shared::details::DialectRemark;
 
 use super::kinds::Difference;
-use super::values::{ADDED_PLACES, has_offset};
 
-/// What the text of a query says about its differences.
+/// What the text of a query says about its differences from DuckDB.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Suspects {
-    /// They depend on types and values.
-    possible: BTreeSet<Difference>,
-    certain: BTreeSet<Difference>,
+    /// The differences that depend on types and values, so the query must be watched for them.
+    pub(crate) possible: BTreeSet<Difference>,
+    /// The differences that the text alone proves, like `^` for a power.
+    pub(crate) certain: BTreeSet<Difference>,
 }
 
 impl Suspects {
-    pub(crate) fn new<'t>(statements: impl Iterator<Item = &'t Statement>) -> Self {
-        let mut finder = Finder::default();
-        // Any table may hold an infinity.
-        finder.found.possible.insert(Difference::NullInJson);
-        for statement in statements {
-            let ControlFlow::Continue(()) = statement.visit(&mut finder);
-        }
-        finder.found
-    }
-
     pub(super) fn contains(&self, difference: Difference) -> bool {
         self.possible.contains(&difference)
     }
 
-    /// Returns the remarks on those that are certain, or that this thread has met.
+    /// Returns the remarks on the differences that are certain, or that this thread has met.
     pub(crate) fn remarks(&self) -> impl Iterator<Item = DialectRemark> {
         self.possible
             .iter()
             .filter(|difference| difference.is_noted())
             .chain(&self.certain)
             .map(|difference| difference.remark())
-    }
-}
-
-#[derive(Default)]
-struct Finder {
-    found: Suspects,
-    /// The last expression [hides its first operand](hides_first_operand), which is visited next.
-    skips_next: bool,
-}
-
-impl Finder {
-    fn add_order(&mut self, options: &OrderByOptions) {
-        if options.sort == Some(OrderBySort::Desc) && options.nulls_first.is_none() {
-            self.found.possible.insert(Difference::NullsFirst);
-        }
-    }
-}
-
-impl Visitor for Finder {
-    type Break = Infallible;
-
-    fn pre_visit_order_by(&mut self, order: &OrderBy) -> ControlFlow<Infallible> {
-        if let OrderByKind::All(options) = &order.kind {
-            self.add_order(options);
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_order_by_expr(&mut self, key: &OrderByExpr) -> ControlFlow<Infallible> {
-        self.add_order(&key.options);
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
-        if !matches!(expr, Expr::Nested(_))
-            && !std::mem::replace(&mut self.skips_next, hides_first_operand(expr))
-        {
-            self.found.possible.extend(possible(expr));
-        }
-        self.found.certain.extend(certain(expr));
-        ControlFlow::Continue(())
-    }
-}
-
-fn possible(expr: &Expr) -> &'static [Difference] {
-    use Difference::*;
-    match expr {
-        Expr::BinaryOp { op, .. } => match op {
-            BinaryOperator::Divide => &[IntegerDivision, DecimalDivision],
-            BinaryOperator::DuckIntegerDivide => &[DecimalDivision],
-            BinaryOperator::Minus => &[WrittenDuration],
-            BinaryOperator::StringConcat => &[TimeAsText],
-            _ => &[],
-        },
-        Expr::Cast { data_type, .. } => match data_type {
-            DataType::Decimal(ExactNumberInfo::None) | DataType::Numeric(ExactNumberInfo::None) => {
-                &[DecimalPlaces]
-            }
-            DataType::Char(_) | DataType::Varchar(_) | DataType::Text | DataType::String(_) => {
-                &[TimeAsText]
-            }
-            _ => &[IntegerCast, TextCast],
-        },
-        Expr::AtTimeZone { timestamp, .. } if !has_zone(timestamp) => &[ZoneClock],
-        Expr::TypedString(typed) if has_offset(&typed.value.to_string()) => &[AppliedOffset],
-        Expr::Value(_) if has_offset(text(expr)) => &[AppliedOffset],
-        Expr::Substring { .. } => &[NegativeStart],
-        Expr::Extract {
-            field: DateTimeField::Hour | DateTimeField::Hours,
-            ..
-        } => &[AllHours],
-        Expr::Function(call) => match name(call).as_str() {
-            "avg" | "mean" => &[DecimalAverage],
-            "concat" | "concat_ws" => &[TimeAsText],
-            "hour" | "date_part" | "datepart" => &[AllHours],
-            "list_sort" | "array_sort" => &[ListNullsFirst],
-            _ => &[],
-        },
-        Expr::Value(_) if text(expr).to_lowercase().contains(r"\w") => &[WordClass],
-        _ => &[],
-    }
-}
-
-fn certain(expr: &Expr) -> Option<Difference> {
-    match expr {
-        Expr::BinaryOp {
-            op: BinaryOperator::BitwiseXor,
-            ..
-        } => Some(Difference::Caret),
-        Expr::SimilarTo { pattern, .. } if text(pattern).contains(['%', '_', '.']) => {
-            Some(Difference::SimilarTo)
-        }
-        Expr::Like {
-            pattern,
-            escape_char: None,
-            ..
-        }
-        | Expr::ILike {
-            pattern,
-            escape_char: None,
-            ..
-        } if text(pattern).replace(r"\\", "").contains('\\') => Some(Difference::LikeEscape),
-        Expr::Function(call) if name(call) == "to_json" => argument(call, 0)
-            .is_some_and(|value| calls(value, "row"))
-            .then_some(Difference::JsonOfRow),
-        Expr::Interval(interval)
-            if interval.leading_field != Some(DateTimeField::Second)
-                && number(&interval.value).is_some_and(|count| count.fract() > 0.0) =>
-        {
-            Some(Difference::IntervalFraction)
-        }
-        _ => None,
-    }
-}
-
-/// Returns true if an expression undoes the difference of that operand, like `round(avg(x), 2)`.
-fn hides_first_operand(expr: &Expr) -> bool {
-    match expr {
-        Expr::BinaryOp {
-            left,
-            op: BinaryOperator::Modulo,
-            right,
-        } => calls(left, "hour") && number(right) == Some(24.0),
-        Expr::AtTimeZone { timestamp, .. } => has_zone(timestamp),
-        Expr::Function(call) if name(call) == "round" => {
-            let places = argument(call, 1).map_or(Some(0.0), number);
-            argument(call, 0).is_some_and(|rounded| calls(rounded, "avg"))
-                && places.is_some_and(|places| places < f64::from(ADDED_PLACES))
-        }
-        _ => false,
-    }
-}
-
-fn has_zone(time: &Expr) -> bool {
-    match time {
-        Expr::Nested(inner) => has_zone(inner),
-        other => matches!(other, Expr::AtTimeZone { .. }),
-    }
-}
-
-fn calls(expr: &Expr, function: &str) -> bool {
-    matches!(expr, Expr::Function(call) if name(call) == function)
-}
-
-fn name(call: &Function) -> String {
-    call.name.to_string().to_lowercase()
-}
-
-fn argument(call: &Function, position: usize) -> Option<&Expr> {
-    let FunctionArguments::List(list) = &call.args else {
-        return None;
-    };
-    match list.args.get(position)? {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) => Some(argument),
-        _ => None,
-    }
-}
-
-/// Returns the text of a literal in quotes, or else an empty one.
-fn text(expr: &Expr) -> &str {
-    match expr {
-        Expr::Value(literal) if let Value::SingleQuotedString(text) = &literal.value => text,
-        _ => "",
-    }
-}
-
-fn number(expr: &Expr) -> Option<f64> {
-    match expr {
-        Expr::Value(literal) if let Value::Number(digits, _) = &literal.value => {
-            digits.parse().ok()
-        }
-        Expr::Nested(inner) => number(inner),
-        _ => None,
     }
 }

@@ -12,7 +12,7 @@ use datafusion::common::Result;
 use super::kinds::Difference;
 
 /// A quotient or an average has so many places more than its dividend.
-pub(super) const ADDED_PLACES: u32 = 4;
+pub(crate) const ADDED_PLACES: u32 = 4;
 const DAY_SECONDS: u64 = 86_400;
 /// DuckDB's `decimal` has 3 places, and DataFusion's 10.
 const SURPLUS_PLACES: u32 = 7;
@@ -125,7 +125,7 @@ pub(crate) fn watch_text_result(columns: &Schema, format: &str) {
 }
 
 /// Returns true for a time like `11:00:00+02`, unless its offset is 0.
-pub(super) fn has_offset(time: &str) -> bool {
+pub(crate) fn has_offset(time: &str) -> bool {
     time.rsplit_once(['+', '-']).is_some_and(|(clock, offset)| {
         clock.contains(':') && !offset.trim_matches(['0', ':']).is_empty()
     })

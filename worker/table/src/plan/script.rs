@@ -124,7 +124,7 @@ impl Script {
 
     /// Returns the differences from DuckDB that its statements can meet.
     pub(crate) fn suspects(&self) -> Suspects {
-        Suspects::new(self.statements.iter().map(|parsed| &parsed.typed))
+        syntax::suspects(self.statements.iter().map(|parsed| &parsed.typed))
     }
 
     /// Returns true if its result is the plan of a query.

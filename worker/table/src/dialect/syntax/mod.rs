@@ -9,6 +9,7 @@ pub(crate) mod names;
 mod parse;
 mod readers;
 pub(crate) mod rewrite;
+mod suspects;
 mod tables;
 mod tokens;
 mod upkeep;
@@ -18,6 +19,7 @@ pub use copy::CopyTarget;
 pub use error::SqlError;
 pub(crate) use parse::{Parsed, check, check_condition, condition, deep_thread, script};
 pub use parse::{Statement, is_complete, statements};
+pub(crate) use suspects::suspects;
 pub use upkeep::{History, Vacuum};
 pub(crate) use upkeep::{TARGET, condition_text};
 

@@ -10,9 +10,10 @@ use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema};
 use datafusion::logical_expr::{LogicalPlan, ShowKind};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, ExcludeSelectItem, Expr, Ident, ObjectName, Query, Select, SelectItem, SetExpr,
-    Statement, TableFactor, Value, Visit, VisitMut, Visitor, VisitorMut,
+    Statement, TableFactor, Value,
 };
 
+use crate::dialect::walk::{self, Visitor, VisitorMut};
 use crate::source::names::{FILENAME, distinct};
 
 /// The quote of inputs. Names in it keep their letter case.
@@ -75,7 +76,7 @@ impl Spellings {
 
     /// Gives all names in a statement their spelling.
     pub(crate) fn apply(&mut self, tree: &mut Statement) {
-        let ControlFlow::Continue(()) = VisitMut::visit(tree, self);
+        let _ = walk::visit_mut(tree, self);
     }
 
     /// Returns the names of a result's columns: as the query or the table has them, and distinct.
@@ -106,8 +107,9 @@ impl Spellings {
         alias: &Ident,
         planned: &Fields,
     ) -> Vec<String> {
-        let subquery = Visit::visit(tree, &mut FindSubquery(alias)).break_value();
-        self.of_result(subquery.as_ref().unwrap_or(tree), planned)
+        let mut search = FindSubquery { alias, found: None };
+        let _ = walk::visit(tree, &mut search);
+        self.of_result(search.found.as_ref().unwrap_or(tree), planned)
     }
 
     /// Lets `describe select ...` show the names that the result would have.
@@ -136,9 +138,7 @@ impl Spellings {
 }
 
 impl VisitorMut for Spellings {
-    type Break = std::convert::Infallible;
-
-    fn pre_visit_ident(&mut self, ident: &mut Ident) -> ControlFlow<Self::Break> {
+    fn pre_visit_ident(&mut self, ident: &mut Ident) -> ControlFlow<()> {
         if ident.quote_style != Some(INPUT_QUOTE) {
             let spelling = self.resolve(&ident.value);
             let typed = std::mem::replace(&mut ident.value, spelling);
@@ -147,7 +147,7 @@ impl VisitorMut for Spellings {
         ControlFlow::Continue(())
     }
 
-    fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Self::Break> {
+    fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<()> {
         // After an index, as in `items[1].price`, DataFusion takes a field only as a text.
         if let Expr::CompoundFieldAccess { access_chain, .. } = expression {
             let steps = access_chain.iter_mut();
@@ -161,7 +161,7 @@ impl VisitorMut for Spellings {
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
         // `*` has the file's name already, and DataFusion refuses a column twice.
         let has_one_table = matches!(&select.from[..], [table] if table.joins.is_empty());
         let (mut named, mut is_included) = (None, false);
@@ -189,40 +189,39 @@ impl VisitorMut for Spellings {
 }
 
 /// Returns true if the statements name the column of file names.
-pub(crate) fn names_files<'t>(trees: impl Iterator<Item = &'t Statement>) -> bool {
-    let mut spellings = Spellings::default();
-    for tree in trees {
-        let ControlFlow::Continue(()) =
-            VisitMut::visit(&mut tree.clone(), &mut Mentions(&mut spellings));
-    }
-    spellings.typed.contains_key(FILENAME)
+pub(crate) fn names_files<'t>(mut trees: impl Iterator<Item = &'t Statement>) -> bool {
+    trees.any(|tree| walk::visit(tree, &mut FindFilename).is_break())
 }
 
-/// Notes the names in a statement, and removes nothing from it.
-struct Mentions<'s>(&'s mut Spellings);
+/// Stops at the name of the column of file names.
+struct FindFilename;
 
-impl VisitorMut for Mentions<'_> {
-    type Break = std::convert::Infallible;
-
-    fn pre_visit_ident(&mut self, ident: &mut Ident) -> ControlFlow<Self::Break> {
-        self.0.pre_visit_ident(ident)
+impl Visitor for FindFilename {
+    fn pre_visit_ident(&mut self, ident: &Ident) -> ControlFlow<()> {
+        if ident.quote_style != Some(INPUT_QUOTE) && ident.value.to_lowercase() == FILENAME {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
     }
 }
 
 /// Finds a subquery by the place of its alias.
-struct FindSubquery<'a>(&'a Ident);
+struct FindSubquery<'a> {
+    alias: &'a Ident,
+    found: Option<Statement>,
+}
 
 impl Visitor for FindSubquery<'_> {
-    type Break = Statement;
-
-    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<Statement> {
+    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
         match table {
             TableFactor::Derived {
                 subquery,
                 alias: Some(alias),
                 ..
-            } if alias.name.span == self.0.span => {
-                ControlFlow::Break(Statement::Query(subquery.clone()))
+            } if alias.name.span == self.alias.span => {
+                self.found = Some(Statement::Query(subquery.clone()));
+                ControlFlow::Break(())
             }
             _ => ControlFlow::Continue(()),
         }

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::thread;
 
-use datafusion::sql::sqlparser::ast::{self, Expr, Visit, Visitor};
+use datafusion::sql::sqlparser::ast::{self, Expr};
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -17,6 +17,7 @@ use super::tables::{self, TableName};
 use super::tokens::{adapt, as_query, begin_with, closing_parenthesis, foreign_syntax};
 use super::upkeep::{self, Translated, Upkeep};
 use super::{SqlError, rewrite};
+use crate::dialect::walk::{self, Visitor};
 
 /// Only the pages that are used take memory.
 const STACK_BYTES: usize = 256 << 20;
@@ -311,7 +312,7 @@ fn parse_one(all: &str, lines: &[&str], tokens: &[TokenWithSpan]) -> Result<Pars
                 SqlError::from_parser(&error.to_string(), all)
             }
         })?;
-    if typed.visit(&mut Depth(0)).is_break() {
+    if walk::visit(&typed, &mut Depth(0)).is_break() {
         return Err(refused(&format!(
             "{too_deep}: at most {DEPTH_MAX} operators in a row"
         )));
@@ -364,8 +365,6 @@ fn operators(tokens: &[TokenWithSpan]) -> usize {
 struct Depth(usize);
 
 impl Visitor for Depth {
-    type Break = ();
-
     fn pre_visit_expr(&mut self, _: &Expr) -> ControlFlow<()> {
         self.0 += 1;
         if self.0 > DEPTH_MAX {

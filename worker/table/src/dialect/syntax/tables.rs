@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, Ident, ObjectName, ObjectNamePart, Query, SetExpr, TableFactor, VisitMut, VisitorMut,
+    self, Ident, ObjectName, ObjectNamePart, Query, SetExpr, TableFactor,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -14,6 +14,7 @@ use super::error::Refusal;
 use super::names::INPUT_QUOTE;
 use super::readers::Reader;
 use super::rewrite::{self, build};
+use crate::dialect::walk::{self, VisitorMut};
 use crate::source::names::FILENAME;
 
 /// A table that a statement reads.
@@ -39,10 +40,8 @@ pub(super) fn take(tree: &mut ast::Statement) -> Result<Vec<TableName>, Refusal>
     if let ast::Statement::ExplainTable { table_name, .. } = tree {
         finder.add(table_name);
     }
-    if let ControlFlow::Break(refusal) = tree.visit(&mut finder) {
-        return Err(refusal);
-    }
-    Ok(finder.tables)
+    let _ = walk::visit_mut(tree, &mut finder);
+    finder.refusal.map_or(Ok(finder.tables), Err)
 }
 
 #[derive(Default)]
@@ -50,6 +49,7 @@ struct Finder {
     tables: Vec<TableName>,
     /// The names that `with` has given in each enclosing query.
     common: Vec<Vec<(String, Location)>>,
+    refusal: Option<Refusal>,
 }
 
 impl Finder {
@@ -107,9 +107,7 @@ impl Finder {
 }
 
 impl VisitorMut for Finder {
-    type Break = Refusal;
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         let names = query.with.iter().flat_map(|with| {
             with.cte_tables.iter().map(|table| {
                 // In its own query the name still means a table outside, unless it is recursive.
@@ -125,14 +123,13 @@ impl VisitorMut for Finder {
         ControlFlow::Continue(())
     }
 
-    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Self::Break> {
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
         self.common.pop();
         ControlFlow::Continue(())
     }
 
-    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Self::Break> {
-        self.take_factor(factor)
-            .map_or_else(ControlFlow::Break, ControlFlow::Continue)
+    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        walk::stop_on_error(self.take_factor(factor), &mut self.refusal)
     }
 }
 

@@ -1,11 +1,9 @@
 //! Marks the places in a syntax tree where a column may be needed by value.
 
-use std::ops::ControlFlow;
-
 use datafusion::functions::math;
-use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, visit_expressions, visit_expressions_mut,
-};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
+
+use crate::dialect::walk;
 
 /// Marks an expression whose operands decide together.
 pub(super) const MARKER: &str = "vivat:use";
@@ -14,14 +12,13 @@ pub(super) const VALUE_MARKER: &str = "vivat:value";
 
 /// Wraps the expressions that may need the value of a column in a marker.
 pub(super) fn mark(tree: &mut ast::Statement) {
-    let _never_breaks = visit_expressions_mut(tree, |expression| {
+    walk::for_each_expr(tree, |expression| {
         for operand in value_operands(expression) {
             wrap(operand, VALUE_MARKER);
         }
         if may_need_values(expression) {
             wrap(expression, MARKER);
         }
-        ControlFlow::<()>::Continue(())
     });
 }
 
@@ -147,11 +144,12 @@ fn may_need_values(expression: &ast::Expr) -> bool {
 
 /// Constants get no marker, because the planner takes only literals in some places.
 fn names_a_column(expression: &ast::Expr) -> bool {
-    visit_expressions(expression, |inner| match inner {
-        ast::Expr::Identifier(_)
-        | ast::Expr::CompoundIdentifier(_)
-        | ast::Expr::Function(ast::Function { over: Some(_), .. }) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
+    walk::has_expr(expression, |inner| {
+        matches!(
+            inner,
+            ast::Expr::Identifier(_)
+                | ast::Expr::CompoundIdentifier(_)
+                | ast::Expr::Function(ast::Function { over: Some(_), .. })
+        )
     })
-    .is_break()
 }

@@ -1,15 +1,14 @@
 //! Builds syntax trees from templates of SQL, in which `$1`, `$2` and so on stand for expressions.
 
-use std::convert::Infallible;
-use std::ops::ControlFlow;
-
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Query, TableAlias,
-    Value, Visit, VisitMut, visit_expressions, visit_expressions_mut,
+    Value, VisitMut,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Tokenizer;
+
+use crate::dialect::walk;
 
 /// The most nodes that rewrites add to a statement. Copies of copies grow exponentially.
 pub(super) const ADDED_NODES_MAX: usize = 20_000;
@@ -55,7 +54,7 @@ pub(in crate::dialect::syntax) fn add_filter(call: &mut Function, condition: Exp
 
 /// Puts the arguments in the place of their numbers.
 pub(in crate::dialect::syntax) fn fill(template: &mut impl VisitMut, arguments: &[&Expr]) {
-    for_each_expr(template, |expr| {
+    walk::for_each_expr(template, |expr| {
         if let Expr::Value(value) = expr
             && let Value::Placeholder(name) = &value.value
             && let Ok(number @ 1..) = name[1..].parse::<usize>()
@@ -66,34 +65,9 @@ pub(in crate::dialect::syntax) fn fill(template: &mut impl VisitMut, arguments: 
     });
 }
 
-/// Visits operands before their operators.
-pub(in crate::dialect::syntax) fn for_each_expr(
-    tree: &mut impl VisitMut,
-    mut change: impl FnMut(&mut Expr),
-) {
-    let ControlFlow::Continue(()) = visit_expressions_mut(tree, |expr| {
-        change(expr);
-        ControlFlow::<Infallible>::Continue(())
-    });
-}
-
-pub(in crate::dialect::syntax) fn has_expr(
-    tree: &impl Visit,
-    mut is_wanted: impl FnMut(&Expr) -> bool,
-) -> bool {
-    visit_expressions(tree, |expr| {
-        if is_wanted(expr) {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
-    })
-    .is_break()
-}
-
 pub(in crate::dialect::syntax) fn count_nodes(expr: &Expr) -> usize {
     let mut nodes = 0;
-    has_expr(expr, |_| {
+    walk::has_expr(expr, |_| {
         nodes += 1;
         false
     });

@@ -9,6 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 
 use super::{Refusal, Result, build, calls, refuse_if};
 use crate::dialect::syntax::advice;
+use crate::dialect::walk;
 
 /// The years that a timestamp in nanoseconds holds.
 const NANOSECOND_YEARS: RangeInclusive<u32> = 1678..=2261;
@@ -166,7 +167,7 @@ fn digits(expr: &Expr) -> Option<&str> {
 }
 
 fn has_point(operand: &Expr) -> bool {
-    build::has_expr(operand, |part| {
+    walk::has_expr(operand, |part| {
         digits(part).is_some_and(|digits| digits.contains('.'))
     })
 }

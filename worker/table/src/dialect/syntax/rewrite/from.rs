@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{
 
 use super::{Refusal, Result, build, refuse_if};
 use crate::dialect::syntax::advice;
+use crate::dialect::walk;
 
 const ROW_NUMBER: &str = "number the rows with row_number() over (order by x)";
 
@@ -194,7 +195,7 @@ pub(super) fn factor(factor: &mut TableFactor) -> Result {
             refuse_if(*with_offset, "with offset", "write `with ordinality`")?;
             named.iter().try_for_each(alias)?;
             if let [list] = array_exprs.as_slice()
-                && (*with_ordinality || build::has_expr(list, is_column))
+                && (*with_ordinality || walk::has_expr(list, is_column))
             {
                 *factor = lateral_unnest(list, named.clone(), *with_ordinality);
             }
@@ -255,7 +256,7 @@ fn lateral_unnest(list: &Expr, alias: Option<TableAlias>, has_ordinality: bool) 
 
     // Within brackets, DataFusion does not find the columns of the left side.
     let mut list = list.clone();
-    build::for_each_expr(&mut list, |part| {
+    walk::for_each_expr(&mut list, |part| {
         if let Expr::Array(items) = part {
             *part = build::call("make_array", &items.elem);
         }

@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast::{Expr, Function, FunctionArguments};
 
 use super::{Refusal, Result, build};
+use crate::dialect::walk;
 use crate::functions::{FunctionKind, KINDS};
 
 /// A function, and its other names.
@@ -165,7 +166,7 @@ pub(super) fn expand(call: &Function, name: &str) -> Result<Option<Expr>> {
 
     // The arguments come last, because their own aggregates must keep their clauses.
     let mut meaning = build::expr(template, &[]);
-    build::for_each_expr(&mut meaning, |part| {
+    walk::for_each_expr(&mut meaning, |part| {
         if let Expr::Function(inner) = part
             && KINDS.get(&build::function_name(inner)) == Some(&FunctionKind::Aggregate)
         {

@@ -28,7 +28,7 @@ pub(crate) mod volatile;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, OrderByExpr, Query, Select, Spanned, Statement, TableFactor, VisitMut, VisitorMut,
+    Expr, OrderByExpr, Query, Select, Spanned, Statement, TableFactor,
 };
 use datafusion::sql::sqlparser::tokenizer::Location;
 
@@ -36,19 +36,20 @@ pub(super) use self::expressions::adapt_type;
 pub(super) use self::patterns::parsing_pattern;
 pub(super) use self::summarize::SUMMARIZED;
 use super::error::Refusal;
+use crate::dialect::walk::{self, VisitorMut};
 
 type Result<T = ()> = std::result::Result<T, Refusal>;
 
 /// Rewrites a statement. `materialized` are the ends of the common tables with that keyword.
 pub(super) fn rewrite(tree: &mut Statement, materialized: &[Location]) -> Result {
-    build::for_each_expr(tree, precedence::regroup);
-    match tree.visit(&mut Pass {
+    walk::for_each_expr(tree, precedence::regroup);
+    let mut pass = Pass {
         materialized,
         added_nodes: 0,
-    }) {
-        ControlFlow::Continue(()) => Ok(()),
-        ControlFlow::Break(refusal) => Err(refusal),
-    }
+        refusal: None,
+    };
+    let _ = walk::visit_mut(tree, &mut pass);
+    pass.refusal.map_or(Ok(()), Err)
 }
 
 /// Refuses a clause by name if the query has it. `instead` says what works.
@@ -60,14 +61,6 @@ fn refuse_if(is_present: bool, clause: &str, instead: &str) -> Result {
     }
 }
 
-/// Applies a rewrite to a node, and gives a refusal the node's place.
-fn apply<N: Spanned>(node: &mut N, rewrite: impl FnOnce(&mut N) -> Result) -> ControlFlow<Refusal> {
-    match rewrite(node) {
-        Ok(()) => ControlFlow::Continue(()),
-        Err(refusal) => ControlFlow::Break(refusal.at(node.span().start)),
-    }
-}
-
 /// Returns the names of all functions that a query can call.
 pub fn function_names() -> impl Iterator<Item = &'static str> {
     calls::all().map(|(name, _)| name)
@@ -76,32 +69,38 @@ pub fn function_names() -> impl Iterator<Item = &'static str> {
 struct Pass<'t> {
     materialized: &'t [Location],
     added_nodes: usize,
+    refusal: Option<Refusal>,
+}
+
+impl Pass<'_> {
+    /// Ends the pass if the rewrite of a node was refused, and gives the refusal the node's place.
+    fn check(&mut self, rewritten: Result, node: &impl Spanned) -> ControlFlow<()> {
+        let placed = rewritten.map_err(|refusal| refusal.at(node.span().start));
+        walk::stop_on_error(placed, &mut self.refusal)
+    }
 }
 
 impl VisitorMut for Pass<'_> {
-    type Break = Refusal;
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Refusal> {
-        apply(query, |query| queries::query(query, self.materialized))
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        self.check(queries::query(query, self.materialized), query)
     }
 
-    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Refusal> {
-        apply(select, select::select)
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        self.check(select::select(select), select)
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Refusal> {
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
         from::respell_unnest(factor);
-        apply(factor, from::factor)
+        self.check(from::factor(factor), factor)
     }
 
-    fn pre_visit_order_by_expr(&mut self, key: &mut OrderByExpr) -> ControlFlow<Refusal> {
-        apply(key, |key| queries::sort_key(key))
+    fn pre_visit_order_by_expr(&mut self, key: &mut OrderByExpr) -> ControlFlow<()> {
+        self.check(queries::sort_key(key), key)
     }
 
     // Operands come first, so that no rewrite sees the result of another.
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Refusal> {
-        apply(expr, |expr| {
-            expressions::expression(expr, &mut self.added_nodes)
-        })
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        let rewritten = expressions::expression(expr, &mut self.added_nodes);
+        self.check(rewritten, expr)
     }
 }

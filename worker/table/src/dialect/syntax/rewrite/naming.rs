@@ -9,6 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::{build, calls, macros};
+use crate::dialect::walk;
 use crate::source::names::unused;
 
 pub(super) fn disambiguate(select: &mut Select) {
@@ -48,7 +49,7 @@ pub(super) fn name_sort_keys(select: &mut Select, order_by: &OrderBy) {
     };
     let is_grouped =
         !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
-    if !is_grouped && !build::has_expr(&select.projection, calls::is_aggregate) {
+    if !is_grouped && !walk::has_expr(&select.projection, calls::is_aggregate) {
         return;
     }
     let keys: Vec<_> = keys
@@ -91,8 +92,8 @@ fn tell_aggregates_apart(select: &mut Select) {
             build::add_filter(call, build::expr("$1 > 0", &[&build::number(number)]));
         }
     };
-    build::for_each_expr(&mut select.projection, &mut mark);
-    build::for_each_expr(&mut select.having, &mut mark);
+    walk::for_each_expr(&mut select.projection, &mut mark);
+    walk::for_each_expr(&mut select.having, &mut mark);
 }
 
 /// In `select sum(x) as x from (...) having sum(x) > 1`, DataFusion takes the last `x` for the item
@@ -100,7 +101,7 @@ fn tell_aggregates_apart(select: &mut Select) {
 fn name_subquery(select: &mut Select) {
     // Without a name, a subquery shows the names of its tables, and the query may use them.
     let tables = std::mem::take(&mut select.from);
-    let has_paths = build::has_expr(select, |expr| matches!(expr, Expr::CompoundIdentifier(_)));
+    let has_paths = walk::has_expr(select, |expr| matches!(expr, Expr::CompoundIdentifier(_)));
     select.from = tables;
     if (select.having.is_some() || select.qualify.is_some())
         && !has_paths
@@ -123,8 +124,8 @@ fn name_items(items: &mut [SelectItem]) {
         let SelectItem::UnnamedExpr(expr) = item else {
             continue;
         };
-        if !build::has_expr(expr, macros::is_call)
-            && !build::has_expr(expr, is_lookup)
+        if !walk::has_expr(expr, macros::is_call)
+            && !walk::has_expr(expr, is_lookup)
             && taken.insert(derived_name(expr).to_lowercase())
         {
             continue;
@@ -140,7 +141,7 @@ fn name_items(items: &mut [SelectItem]) {
 /// Returns true for a subquery like `(select name from u where u.id = t.boss)`. DataFusion names it
 /// after its column, which the outer table or another lookup may have too.
 fn is_lookup(expr: &Expr) -> bool {
-    let has_column = |side: &Expr| build::has_expr(side, super::from::is_column);
+    let has_column = |side: &Expr| walk::has_expr(side, super::from::is_column);
     let joins = |part: &Expr| {
         matches!(part, Expr::BinaryOp { left, op: BinaryOperator::Eq, right }
             if has_column(left) && has_column(right))
@@ -150,14 +151,14 @@ fn is_lookup(expr: &Expr) -> bool {
     };
     query.body.as_select().is_some_and(|select| {
         matches!(select.projection[..], [SelectItem::UnnamedExpr(_)])
-            && !build::has_expr(&select.projection, calls::is_aggregate)
-            && build::has_expr(&select.selection, joins)
+            && !walk::has_expr(&select.projection, calls::is_aggregate)
+            && walk::has_expr(&select.selection, joins)
     })
 }
 
 fn derived_name(expr: &Expr) -> String {
     let mut uncast = expr.clone();
-    build::for_each_expr(&mut uncast, |part| {
+    walk::for_each_expr(&mut uncast, |part| {
         if let Expr::Cast {
             kind: _,
             expr: inner,

@@ -1,15 +1,15 @@
 //! Finds the names in subqueries that mean a column of the enclosing query.
 
 use std::cell::LazyCell;
-use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 use datafusion::common::{DFSchemaRef, Result};
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, Query, Select, SelectItem, SetExpr, TableFactor, VisitMut, VisitorMut,
+    Expr, Ident, Query, Select, SelectItem, SetExpr, TableFactor,
 };
 
 use super::scopes::replace_names;
+use crate::dialect::walk::{self, VisitorMut};
 
 type Meaning<'m> = &'m dyn Fn(&Ident) -> Option<Expr>;
 type DescribeTables<'d> = &'d dyn Fn(Vec<TableFactor>) -> Result<DFSchemaRef>;
@@ -26,7 +26,7 @@ pub(super) fn replace_outer_names(
         describe,
         open_queries: 0,
     };
-    let ControlFlow::Continue(()) = select.visit(&mut subqueries);
+    let _ = walk::visit_mut(select, &mut subqueries);
 }
 
 struct Subqueries<'t> {
@@ -36,9 +36,7 @@ struct Subqueries<'t> {
 }
 
 impl VisitorMut for Subqueries<'_> {
-    type Break = Infallible;
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Infallible> {
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         // `describe` does not know the subquery's own common tables.
         if self.open_queries == 0 && query.with.is_none() {
             self.body(&mut query.body);
@@ -47,7 +45,7 @@ impl VisitorMut for Subqueries<'_> {
         ControlFlow::Continue(())
     }
 
-    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Infallible> {
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
         self.open_queries -= 1;
         ControlFlow::Continue(())
     }

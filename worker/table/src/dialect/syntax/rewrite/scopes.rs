@@ -6,18 +6,18 @@
 
 use std::cell::{Cell, LazyCell};
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::Fields;
 use datafusion::common::{DFSchemaRef, DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, Cte, Expr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr,
-    Statement, TableFactor, TableWithJoins, VisitMut, VisitorMut, With,
+    Statement, TableFactor, TableWithJoins, VisitMut, With,
 };
 
 use super::summarize::{SUMMARIZED, summarize};
 use super::{build, shadowed, using, volatile};
+use crate::dialect::walk::{self, VisitorMut};
 
 /// Returns the columns of a query.
 pub(crate) type Describe<'d> = &'d dyn Fn(Box<Query>) -> Result<DFSchemaRef>;
@@ -37,8 +37,10 @@ pub(crate) fn resolve(
         common: Vec::new(),
         open_expressions: 0,
         added_nodes: Cell::new(0),
+        error: None,
     };
-    tree.visit(&mut scopes).break_value().map_or(Ok(()), Err)
+    let _ = walk::visit_mut(tree, &mut scopes);
+    scopes.error.map_or(Ok(()), Err)
 }
 
 struct Scopes<'d> {
@@ -49,12 +51,11 @@ struct Scopes<'d> {
     /// Within an expression, a name may also be a column of an outer query.
     open_expressions: usize,
     added_nodes: Cell<usize>,
+    error: Option<DataFusionError>,
 }
 
 impl VisitorMut for Scopes<'_> {
-    type Break = DataFusionError;
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         let mut with = query.with.take();
         let is_recursive = with.as_ref().is_some_and(|with| with.recursive);
         let tables = with
@@ -69,41 +70,40 @@ impl VisitorMut for Scopes<'_> {
                 first_term.query.body.clone_from(left);
                 self.declare(number, first_term);
             }
-            table.query.visit(self)?;
+            walk::visit_mut(&mut table.query, self)?;
             self.declare(number, table);
         }
         ControlFlow::Continue(())
     }
 
-    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         self.order_by_all(query);
         let rewritten = self
             .body(&mut query.body, &mut query.order_by)
             .map(|()| self.resolve_sort_keys(query));
         query.with = self.common.pop().flatten();
-        rewritten.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        walk::stop_on_error(rewritten, &mut self.error)
     }
 
-    fn post_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Self::Break> {
+    fn post_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<()> {
         if let TableFactor::Derived {
             subquery,
             alias: Some(alias),
             ..
         } = table
             && alias.name.value == SUMMARIZED
-            && let Err(error) = self.summarize(subquery, &alias.name)
         {
-            return ControlFlow::Break(error);
+            return walk::stop_on_error(self.summarize(subquery, &alias.name), &mut self.error);
         }
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_expr(&mut self, _: &mut Expr) -> ControlFlow<Self::Break> {
+    fn pre_visit_expr(&mut self, _: &mut Expr) -> ControlFlow<()> {
         self.open_expressions += 1;
         ControlFlow::Continue(())
     }
 
-    fn post_visit_expr(&mut self, _: &mut Expr) -> ControlFlow<Self::Break> {
+    fn post_visit_expr(&mut self, _: &mut Expr) -> ControlFlow<()> {
         self.open_expressions -= 1;
         ControlFlow::Continue(())
     }
@@ -299,7 +299,7 @@ pub(super) fn replace_names(tree: &mut impl VisitMut, meaning: &dyn Fn(&Ident) -
         open_queries: 0,
         fields: Vec::new(),
     };
-    let ControlFlow::Continue(()) = tree.visit(&mut replacer);
+    let _ = walk::visit_mut(tree, &mut replacer);
 }
 
 struct Replacer<'m> {
@@ -310,19 +310,17 @@ struct Replacer<'m> {
 }
 
 impl VisitorMut for Replacer<'_> {
-    type Break = Infallible;
-
-    fn pre_visit_query(&mut self, _: &mut Query) -> ControlFlow<Infallible> {
+    fn pre_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
         self.open_queries += 1;
         ControlFlow::Continue(())
     }
 
-    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Infallible> {
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
         self.open_queries -= 1;
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         if let Expr::CompoundFieldAccess { access_chain, .. } = expr {
             for step in access_chain {
                 if let AccessExpr::Dot(Expr::Identifier(field)) = step {
@@ -333,7 +331,7 @@ impl VisitorMut for Replacer<'_> {
         ControlFlow::Continue(())
     }
 
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         if self.open_queries == 0
             && let Expr::Identifier(name) = expr
             && !self.fields.contains(&name.span)

@@ -15,6 +15,7 @@ use datafusion::sql::sqlparser::ast::{
 
 use super::{build, calls, volatile};
 use crate::dialect::syntax::SORT_KEY;
+use crate::dialect::walk;
 
 /// Returns true if `from` has a column of this name.
 type IsColumn<'c> = &'c dyn Fn(&str) -> bool;
@@ -27,10 +28,10 @@ pub(super) fn item_in_having(
 ) -> Option<Expr> {
     let item = aliased(select, &name.value)?;
     let is_this_name = |part: &Expr| matches!(part, Expr::Identifier(own) if own.span == name.span);
-    let is_in_aggregate = build::has_expr(&select.having, |part| {
-        calls::is_aggregate(part) && build::has_expr(part, is_this_name)
+    let is_in_aggregate = walk::has_expr(&select.having, |part| {
+        calls::is_aggregate(part) && walk::has_expr(part, is_this_name)
     });
-    let has_subquery = build::has_expr(item, |part| {
+    let has_subquery = walk::has_expr(item, |part| {
         matches!(
             part,
             Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. }
@@ -108,7 +109,7 @@ fn misread<'s>(key: &'s Expr, select: &'s Select, is_column: IsColumn<'_>) -> Op
                 column_name(part).is_some_and(|name| is_redefined(select, name) && is_column(name))
                     || select.projection.iter().any(|item| is_cast_of(item, part))
             };
-            build::has_expr(key, is_shadowed).then_some(key)
+            walk::has_expr(key, is_shadowed).then_some(key)
         }
     }
 }
@@ -135,7 +136,7 @@ fn is_cast_of(item: &SelectItem, operand: &Expr) -> bool {
     };
     let name = column_name(operand);
     matches!(without_parentheses(item), Expr::Cast { .. })
-        && build::has_expr(item, |part| {
+        && walk::has_expr(item, |part| {
             part == operand || name.is_some() && column_name(part) == name
         })
 }
@@ -155,7 +156,7 @@ fn with_items(typed: &Select, added: Vec<(Expr, Ident)>) -> Option<Select> {
         }
         let positions = (1_usize..)
             .zip(expressions(typed))
-            .filter(|(_, item)| !build::has_expr(*item, calls::is_aggregate))
+            .filter(|(_, item)| !walk::has_expr(*item, calls::is_aggregate))
             .map(|(position, _)| build::number(position));
         select.group_by = GroupByExpr::Expressions(positions.collect(), Vec::new());
     }

@@ -2,15 +2,14 @@
 //! DataFusion would put a copy of its query at each use.
 
 use std::collections::HashSet;
-use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    CteAsMaterialized, Expr, ObjectName, Query, Statement, Visit, VisitMut, VisitorMut,
-    visit_relations,
+    CteAsMaterialized, Expr, ObjectName, Query, Statement, Visit,
 };
 
 use super::build;
+use crate::dialect::walk::{self, Visitor, VisitorMut};
 use crate::functions::VOLATILE;
 
 /// The views and common tables that give other rows each time.
@@ -20,7 +19,7 @@ pub(crate) struct VolatileTables(HashSet<String>);
 impl VolatileTables {
     /// Rewrites the next statement of a script.
     pub(crate) fn materialize(&mut self, tree: &mut Statement) {
-        let ControlFlow::Continue(()) = VisitMut::visit(tree, self);
+        let _ = walk::visit_mut(tree, self);
         if let Statement::CreateView(view) = tree
             && self.is_volatile(&view.query)
         {
@@ -34,9 +33,7 @@ impl VolatileTables {
 }
 
 impl VisitorMut for VolatileTables {
-    type Break = Infallible;
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Infallible> {
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         let used = relations(query);
         for with in query.with.iter_mut() {
             for table in &mut with.cte_tables {
@@ -57,7 +54,7 @@ impl VisitorMut for VolatileTables {
 }
 
 pub(super) fn calls_volatile(tree: &impl Visit) -> bool {
-    build::has_expr(tree, |expr| match expr {
+    walk::has_expr(tree, |expr| match expr {
         Expr::Function(call) => VOLATILE.contains(&build::function_name(call)),
         _ => false,
     })
@@ -67,11 +64,18 @@ fn plain_name(name: &ObjectName) -> Option<String> {
     Some(name.0.last()?.as_ident()?.value.clone())
 }
 
+/// Returns the name of each table that a query reads, once for each use.
 fn relations(query: &Query) -> Vec<String> {
-    let mut names = Vec::new();
-    let ControlFlow::Continue(()) = visit_relations(query, |name| {
-        names.extend(plain_name(name));
-        ControlFlow::<Infallible>::Continue(())
-    });
-    names
+    let mut names = RelationNames(Vec::new());
+    let _ = walk::visit(query, &mut names);
+    names.0
+}
+
+struct RelationNames(Vec<String>);
+
+impl Visitor for RelationNames {
+    fn pre_visit_relation(&mut self, name: &ObjectName) -> ControlFlow<()> {
+        self.0.extend(plain_name(name));
+        ControlFlow::Continue(())
+    }
 }
