@@ -12,8 +12,7 @@ use vivat_engine::Target;
 use vivat_shared::query::PARTS_FORMAT;
 use vivat_shared::table_output::TableOutput;
 
-use crate::dialect::coercion::coerce;
-use crate::dialect::rules::{grouping_sets, join_keys, result_names, running, sort_columns};
+use crate::dialect::passes;
 use crate::sink::{Layout, TableLayout};
 
 /// The last statement of a script.
@@ -62,23 +61,13 @@ impl Logical {
 
     /// Optimizes `plan`, which is this one or a part of it.
     pub(crate) async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimized =
-            join_keys::project_join_keys(self.state.optimize(&prepare(plan.clone())?)?)?;
-        let planner = self.state.query_planner();
-        let physical = planner.create_physical_plan(&optimized, &self.state);
-        running::replace_windows(physical.await?, &optimized)
+        passes::physical_plan(plan, &self.state).await
     }
-}
-
-/// Applies the rewrites that come before DataFusion's analyzer.
-fn prepare(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let named = grouping_sets::name_keys(sort_columns::order_by_name(plan)?)?;
-    coerce(result_names::make_unique(named)?)
 }
 
 /// Plans `describe` of a query, with the types that its columns have after coercion.
 pub(super) fn description(query: &LogicalPlan) -> Result<LogicalPlan> {
-    let coerced = prepare(query.clone())?;
+    let coerced = passes::prepare(query.clone())?;
     let pairs = query
         .schema()
         .fields()

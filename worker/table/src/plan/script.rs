@@ -5,25 +5,21 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{Field, Fields, Schema};
 use datafusion::arrow::temporal_conversions::timestamp_us_to_datetime;
-use datafusion::common::{DFSchemaRef, DataFusionError, Result, TableReference};
+use datafusion::common::{DataFusionError, Result, TableReference};
 use datafusion::datasource::empty::EmptyTable;
-use datafusion::execution::SessionState;
 use datafusion::execution::context::SQLOptions;
 use datafusion::prelude::SessionContext;
-use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{self, DescribeAlias};
-use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use vivat_engine::{EngineError, StageSetting, Target};
 use vivat_shared::reading::Reading;
 use vivat_shared::table_output::Operation;
 
+use crate::dialect::passes::{self, ScriptPasses};
 use crate::dialect::syntax::names::{Spellings, names_files};
-use crate::dialect::syntax::{
-    self, Parsed, SqlError, rewrite::scopes, rewrite::volatile::VolatileTables,
-};
+use crate::dialect::syntax::{self, Parsed, SqlError};
 use crate::dialect::text_values::TextValues;
-use crate::differences::{Suspects, watching_rule};
+use crate::differences::Suspects;
 use crate::plan::logical::{Logical, WrittenTable, description};
 use crate::plan::question::ProgramQuery;
 use crate::plan::session::session;
@@ -185,30 +181,28 @@ impl Script {
                 state,
             });
         }
-        session.add_analyzer_rule(Arc::new(watching_rule(self.suspects())));
-        let mut spellings = self.register(&session, plan_inputs, target)?;
+
+        passes::add_watches(&session, self.suspects());
+        let spellings = self.register(&session, plan_inputs, target)?;
         self.text_values.begin(&plan_inputs.tables);
-        let mut volatile = VolatileTables::default();
+        let mut script_passes = ScriptPasses::new(spellings, &self.text_values);
         let mut last = None;
         for parsed in &self.statements {
-            let mut tree = parsed.tree.clone();
-            spellings.apply(&mut tree);
-            volatile.materialize(&mut tree);
             let mut state = session.state();
             // Delta and most other engines have no finer times than microseconds.
             let now = timestamp_us_to_datetime(plan_inputs.now_ns / 1_000).map(|now| now.and_utc());
             state.execution_props_mut().query_execution_start_time = now;
-            let describe = |query| self.columns_of(query, &state);
-            scopes::resolve(&mut tree, &describe, &|alias, planned| {
-                spellings.of_subquery(&parsed.typed, alias, planned)
-            })?;
+
+            let tree = script_passes.resolve_names(parsed, &state)?;
             let described = described_query(&tree);
-            let statement = Statement::Statement(Box::new(described.unwrap_or(&tree).clone()));
-            let mut plan = self.text_values.plan(&mut state, statement).await?;
+            let planned = described.unwrap_or(&tree).clone();
+            let mut plan = script_passes.plan(planned, &mut state).await?;
             if described.is_some() {
                 plan = description(&plan)?;
             }
+            let spellings = &script_passes.spellings;
             spellings.name_described(&parsed.typed, &mut plan);
+
             // `select ... into` is a query to the parser.
             let is_view = !parsed.statement.has_result();
             let allowed = SQLOptions::new()
@@ -228,16 +222,6 @@ impl Script {
             });
         }
         last.ok_or_else(|| DataFusionError::Plan("there is no query".to_owned()))
-    }
-
-    fn columns_of(&self, query: Box<ast::Query>, state: &SessionState) -> Result<DFSchemaRef> {
-        let statement = Statement::Statement(Box::new(ast::Statement::Query(query)));
-        let plan = self
-            .text_values
-            .plan(&mut state.clone(), statement)
-            .now_or_never()
-            .expect("all tables are in memory, so planning never waits")?;
-        Ok(plan.schema().clone())
     }
 
     fn tables(&self, plan_inputs: &PlanInputs, extra: Extra) -> Result<Vec<Table>> {

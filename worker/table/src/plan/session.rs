@@ -1,28 +1,11 @@
 //! The settings, rules and functions with which DataFusion plans and runs a query.
 
-use std::sync::Arc;
-
 use datafusion::common::Result;
 use datafusion::common::config::ConfigNonZeroUsize;
 use datafusion::execution::{FunctionRegistry, SessionStateBuilder};
 use datafusion::prelude::{SessionConfig, SessionContext};
 
-use crate::dialect::rules::correlated_in::CorrelatedIn;
-use crate::dialect::rules::distinct_keys::LeastSortKeys;
-use crate::dialect::rules::extremes::UnsortedExtremes;
-use crate::dialect::rules::inherited_order::InheritOrder;
-use crate::dialect::rules::integers::{CheckedArithmetic, CheckedSums};
-use crate::dialect::rules::joins;
-use crate::dialect::rules::lateral::InlineLateral;
-use crate::dialect::rules::logarithms::WholeLogarithms;
-use crate::dialect::rules::lookups::AggregateLookups;
-use crate::dialect::rules::mixed_orders::MixedOrders;
-use crate::dialect::rules::moving_frames::MovingFrames;
-use crate::dialect::rules::multisets::CountCopies;
-use crate::dialect::rules::nan::OneNan;
-use crate::dialect::rules::operands::OperandTypes;
-use crate::dialect::rules::times::ZonedTimestamps;
-use crate::dialect::rules::zeros::OneZero;
+use crate::dialect::passes;
 use crate::functions;
 use crate::tuning::{MemoryStrategy, Tuning};
 
@@ -32,30 +15,16 @@ const TINY_BATCH_ROWS: usize = 16;
 /// A guess, for tables of which only the rows are estimated.
 const ROW_BYTES: usize = 64;
 
+/// Returns a session with our passes and functions, and without tables.
 pub(crate) fn session(tuning: Tuning) -> Result<SessionContext> {
-    let state = SessionStateBuilder::new()
+    let state = passes::add_planners(SessionStateBuilder::new())
         .with_config(config(tuning)?)
-        .with_expr_planners(vec![Arc::new(OperandTypes)])
-        .with_type_planner(Arc::new(ZonedTimestamps))
         .with_default_features()
-        .with_physical_optimizer_rules(joins::rules(tuning))
-        .with_analyzer_rule(Arc::new(LeastSortKeys))
-        .with_analyzer_rule(Arc::new(InlineLateral))
-        .with_analyzer_rule(Arc::new(AggregateLookups))
-        .with_analyzer_rule(Arc::new(CountCopies))
-        .with_analyzer_rule(Arc::new(OneZero))
-        .with_analyzer_rule(Arc::new(InheritOrder))
-        .with_analyzer_rule(Arc::new(MixedOrders))
-        .with_analyzer_rule(Arc::new(MovingFrames))
-        .with_analyzer_rule(Arc::new(UnsortedExtremes))
-        .with_analyzer_rule(Arc::new(CheckedSums));
-    let mut session = SessionContext::new_with_state(state.build());
-    session.register_function_rewrite(Arc::new(CheckedArithmetic))?;
-    session.register_function_rewrite(Arc::new(WholeLogarithms))?;
-    session.register_function_rewrite(Arc::new(functions::replacements::PlainDollars))?;
-    session.register_function_rewrite(Arc::new(OneNan))?;
-    session.register_function_rewrite(Arc::new(OneZero))?;
-    session.register_function_rewrite(Arc::new(CorrelatedIn))?;
+        .with_physical_optimizer_rules(passes::physical_rules(tuning))
+        .build();
+    let mut session = SessionContext::new_with_state(state);
+    passes::add_analyzer_rules(&mut session)?;
+
     for function in functions::own() {
         FunctionRegistry::register_udf(&mut session, function)?;
     }

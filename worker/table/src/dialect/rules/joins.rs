@@ -13,8 +13,6 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{JoinType, Result};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_optimizer::join_selection::JoinSelection;
-use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::joins::{
     CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode,
 };
@@ -62,20 +60,10 @@ pub(crate) fn sides(plan: &Plan) -> Option<Sides> {
     })
 }
 
-/// Returns DataFusion's rules, with ours after the one that chooses how to join.
-pub(crate) fn rules(tuning: Tuning) -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
-    let (mut rules, selection) = (PhysicalOptimizer::new().rules, JoinSelection::new());
-    let at = rules
-        .iter()
-        .position(|rule| rule.name() == selection.name());
-    rules.insert(at.map_or(0, |at| at + 1), Arc::new(HashInstead(tuning)));
-    rules
-}
-
 /// Divides both sides of a join by their keys, if it would otherwise need one task, or if its
 /// broadcast would cost more.
 #[derive(Debug)]
-struct HashInstead(Tuning);
+pub(crate) struct HashInstead(pub(crate) Tuning);
 
 impl HashInstead {
     fn applies(&self, plan: &Plan, join: &HashJoinExec) -> bool {

@@ -1,4 +1,4 @@
-//! Our rules for DataFusion's analyzer and optimizers.
+//! Our rules for DataFusion's analyzer and optimizers. `passes.rs` has their order.
 
 pub(crate) mod correlated_in;
 pub(crate) mod distinct_keys;

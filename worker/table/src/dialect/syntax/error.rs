@@ -59,7 +59,7 @@ impl SqlError {
 
 /// What is wrong with a statement, where its text is not at hand.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(in crate::dialect) struct Refusal {
     problem: String,
     place: Option<Location>,
 }

@@ -10,16 +10,18 @@ mod parse;
 mod readers;
 pub(crate) mod rewrite;
 mod suspects;
-mod tables;
+pub(super) mod tables;
 mod tokens;
 mod upkeep;
 
 pub use catalog::{Action, Catalog, Query};
 pub use copy::CopyTarget;
+pub(super) use error::Refusal;
 pub use error::SqlError;
 pub(crate) use parse::{Parsed, check, check_condition, condition, deep_thread, script};
 pub use parse::{Statement, is_complete, statements};
 pub(crate) use suspects::suspects;
+pub(super) use tables::TableName;
 pub use upkeep::{History, Vacuum};
 pub(crate) use upkeep::{TARGET, condition_text};
 

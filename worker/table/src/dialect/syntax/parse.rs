@@ -13,10 +13,11 @@ use vivat_shared::threads;
 
 use super::copy::{self, CopyTarget, Source};
 use super::error::Refusal;
-use super::tables::{self, TableName};
+use super::tables::TableName;
 use super::tokens::{adapt, as_query, begin_with, closing_parenthesis, foreign_syntax};
 use super::upkeep::{self, Translated, Upkeep};
 use super::{SqlError, rewrite};
+use crate::dialect::passes;
 use crate::dialect::walk::{self, Visitor};
 
 /// Only the pages that are used take memory.
@@ -321,8 +322,7 @@ fn parse_one(all: &str, lines: &[&str], tokens: &[TokenWithSpan]) -> Result<Pars
     let placed = |refusal: Refusal| refusal.at(start).in_text(all);
     let mut tree = typed.clone();
     let kind = rewrite::statements::kind_of(&mut tree).map_err(placed)?;
-    rewrite::rewrite(&mut tree, &adapted.materialized).map_err(placed)?;
-    let tables = tables::take(&mut tree).map_err(placed)?;
+    let tables = passes::rewrite_syntax(&mut tree, &adapted.materialized).map_err(placed)?;
     let statement = Statement {
         text,
         start,

@@ -35,7 +35,7 @@ impl TableName {
 }
 
 /// Returns the tables, except those of `with`. Replaces each call of `read` by a name.
-pub(super) fn take(tree: &mut ast::Statement) -> Result<Vec<TableName>, Refusal> {
+pub(in crate::dialect) fn take(tree: &mut ast::Statement) -> Result<Vec<TableName>, Refusal> {
     let mut finder = Finder::default();
     if let ast::Statement::ExplainTable { table_name, .. } = tree {
         finder.add(table_name);

@@ -14,7 +14,7 @@ mod macros;
 mod naming;
 mod outer_names;
 mod patterns;
-mod precedence;
+pub(in crate::dialect) mod precedence;
 mod quantiles;
 mod queries;
 pub(crate) mod scopes;
@@ -41,8 +41,7 @@ use crate::dialect::walk::{self, VisitorMut};
 type Result<T = ()> = std::result::Result<T, Refusal>;
 
 /// Rewrites a statement. `materialized` are the ends of the common tables with that keyword.
-pub(super) fn rewrite(tree: &mut Statement, materialized: &[Location]) -> Result {
-    walk::for_each_expr(tree, precedence::regroup);
+pub(in crate::dialect) fn rewrite(tree: &mut Statement, materialized: &[Location]) -> Result {
     let mut pass = Pass {
         materialized,
         added_nodes: 0,

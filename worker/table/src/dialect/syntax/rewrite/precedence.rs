@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Value};
 
 /// Moves an arithmetic operator below the `||` in its operands, which must be regrouped already.
 /// Parentheses are nodes of their own, so what they enclose stays together.
-pub(super) fn regroup(expr: &mut Expr) {
+pub(in crate::dialect) fn regroup(expr: &mut Expr) {
     use BinaryOperator::{Divide, DuckIntegerDivide, Minus, Modulo, Multiply, Plus};
     *expr = match mem::replace(expr, Expr::value(Value::Null)) {
         Expr::BinaryOp {

@@ -1,0 +1,241 @@
+//! Every pass over a query, in the order in which it runs.
+//!
+//! | Step | Works on | Runs |
+//! |---|---|---|
+//! | [`rewrite_syntax`] | the syntax tree, without its tables | on clients and workers |
+//! | [`ScriptPasses::resolve_names`] | the syntax tree, with the columns of its tables | on workers |
+//! | [`ScriptPasses::plan`], [`add_planners`] | expressions, while DataFusion builds the plan | |
+//! | [`prepare`] | the logical plan, before its types are coerced | |
+//! | [`add_analyzer_rules`], [`add_watches`] | the logical plan, in DataFusion's analyzer | |
+//! | [`physical_plan`], [`physical_rules`] | the optimized plan, and the physical one | |
+//!
+//! The comment on a pass says what it corrects, and names the file of `tests/slt` (or of `tests`)
+//! that has its cases. It names another pass only if the order of the two matters. Before all of
+//! them, `syntax/tokens.rs` adapts the spellings that the parser lacks (`clauses.slt`).
+//!
+//! A new pass needs a wrong answer or a performance cliff that somebody has met.
+
+use std::sync::Arc;
+
+use datafusion::common::{DFSchemaRef, Result};
+use datafusion::execution::{FunctionRegistry, SessionState, SessionStateBuilder};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::join_selection::JoinSelection;
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::prelude::SessionContext;
+use datafusion::sql::parser::Statement;
+use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::tokenizer::Location;
+use futures_util::FutureExt;
+
+use super::rules::{
+    correlated_in, distinct_keys, extremes, grouping_sets, inherited_order, integers, join_keys,
+    joins, lateral, logarithms, lookups, mixed_orders, moving_frames, multisets, nan, operands,
+    result_names, running, sort_columns, times, zeros,
+};
+use super::syntax::names::Spellings;
+use super::syntax::rewrite::volatile::VolatileTables;
+use super::syntax::rewrite::{self, precedence, scopes};
+use super::syntax::{Parsed, Refusal, TableName, tables};
+use super::text_values::TextValues;
+use super::{coercion, walk};
+use crate::differences::{Suspects, watching_rule};
+use crate::functions::replacements::PlainDollars;
+use crate::tuning::Tuning;
+
+/// Rewrites a statement that has just been parsed, and returns the tables that it reads.
+///
+/// `materialized` are the ends of the common tables with that keyword.
+pub(super) fn rewrite_syntax(
+    tree: &mut ast::Statement,
+    materialized: &[Location],
+) -> Result<Vec<TableName>, Refusal> {
+    // Computes arithmetic before `||`. `corrections.slt`
+    walk::for_each_expr(tree, precedence::regroup);
+
+    // Rewrites or refuses each clause and call that DataFusion would ignore, misread or not know.
+    // It follows `regroup`, which would tear apart the expressions that it builds without
+    // parentheses. `clauses.slt`, `functions.slt`, `quantiles.slt`, `refusals.slt`
+    rewrite::rewrite(tree, materialized)?;
+
+    // Replaces each call like `read_csv(...)` by the name of a table. `readers.slt`
+    tables::take(tree)
+}
+
+/// The passes that need the tables of a script, and remember its earlier statements.
+pub(crate) struct ScriptPasses<'s> {
+    pub(crate) spellings: Spellings,
+    volatile: VolatileTables,
+    text_values: &'s TextValues,
+}
+
+impl<'s> ScriptPasses<'s> {
+    pub(crate) fn new(spellings: Spellings, text_values: &'s TextValues) -> Self {
+        Self {
+            spellings,
+            volatile: VolatileTables::default(),
+            text_values,
+        }
+    }
+
+    /// Returns the tree of the script's next statement as DataFusion must get it.
+    pub(crate) fn resolve_names(
+        &mut self,
+        parsed: &Parsed,
+        state: &SessionState,
+    ) -> Result<ast::Statement> {
+        let mut tree = parsed.tree.clone();
+
+        // Lets names match in any letter case. The next two passes compare names exactly, so they
+        // must follow it. `queries.rs`
+        self.spellings.apply(&mut tree);
+
+        // Computes a common table once if it calls a function like `random`. `corrections.slt`
+        self.volatile.materialize(&mut tree);
+
+        // Rewrites `using`, `order by all`, `summarize`, and names that both a column and an item
+        // of `select` have. `corrections.slt`, `order.slt`
+        let describe = |query| self.columns_of(query, state);
+        scopes::resolve(&mut tree, &describe, &|alias, planned| {
+            self.spellings.of_subquery(&parsed.typed, alias, planned)
+        })?;
+        Ok(tree)
+    }
+
+    /// Has DataFusion build the logical plan of a tree whose names are resolved.
+    pub(crate) async fn plan(
+        &self,
+        tree: ast::Statement,
+        state: &mut SessionState,
+    ) -> Result<LogicalPlan> {
+        // Lets each use of a column like `$5` choose between text and value. `text_values.rs`
+        let statement = Statement::Statement(Box::new(tree));
+        self.text_values.plan(state, statement).await
+    }
+
+    fn columns_of(&self, query: Box<ast::Query>, state: &SessionState) -> Result<DFSchemaRef> {
+        let plan = self
+            .plan(ast::Statement::Query(query), &mut state.clone())
+            .now_or_never()
+            .expect("all tables are in memory, so planning never waits")?;
+        Ok(plan.schema().clone())
+    }
+}
+
+/// Adds the hooks that DataFusion calls while it builds a plan.
+///
+/// Call it before `with_default_features`: the first planner that takes an expression wins.
+pub(crate) fn add_planners(builder: SessionStateBuilder) -> SessionStateBuilder {
+    builder
+        // Plans operators and calls by the types of their operands, like `//` or the difference
+        // of two ranks. `corrections.slt`, `coercion.slt`
+        .with_expr_planners(vec![Arc::new(operands::OperandTypes)])
+        // Gives `timestamptz` a zone. `corrections.slt`
+        .with_type_planner(Arc::new(times::ZonedTimestamps))
+}
+
+/// Applies the passes that must see a plan before DataFusion's analyzer has changed it.
+pub(crate) fn prepare(plan: LogicalPlan) -> Result<LogicalPlan> {
+    // Orders the columns that only `order by` needs, so that all workers make the same plan.
+    // `order.slt`
+    let plan = sort_columns::order_by_name(plan)?;
+
+    // Pins the names of the computed keys of grouping sets. It precedes every pass that rewrites
+    // expressions. `corrections.slt`
+    let plan = grouping_sets::name_keys(plan)?;
+
+    // Tells apart the columns of a result that differ only in their table. `clauses.slt`
+    let plan = result_names::make_unique(plan)?;
+
+    // Decides what types become when they meet. `coercion.slt`, `type_pairs.rs`
+    coercion::coerce(plan)
+}
+
+/// Adds our passes to DataFusion's analyzer.
+pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
+    // The rewrites of single expressions share one traversal, before DataFusion coerces types.
+
+    // Makes an overflow of `+`, `-` or `*` an error. `stages.rs`
+    session.register_function_rewrite(Arc::new(integers::CheckedArithmetic))?;
+    // Makes `log(1000)` exactly 3. `corrections.slt`
+    session.register_function_rewrite(Arc::new(logarithms::WholeLogarithms))?;
+    // Keeps a `$` that names no group in the replacement of `regexp_replace`. `regexp.slt`
+    session.register_function_rewrite(Arc::new(PlainDollars))?;
+    // Gives all computed NaNs the same bits, so that they compare alike. `corrections.slt`
+    session.register_function_rewrite(Arc::new(nan::OneNan))?;
+    // Makes 0 and -0 one value in windows and distinct aggregates. `order.slt`
+    session.register_function_rewrite(Arc::new(zeros::OneZero))?;
+    // Keeps nulls out of a subquery whose condition repeats its `in`. `order.slt`
+    session.register_function_rewrite(Arc::new(correlated_in::CorrelatedIn))?;
+
+    // The rules for whole operators run after DataFusion has coerced types.
+
+    // Keeps the sort keys that `scopes` has added from telling distinct rows apart. `order.slt`
+    session.add_analyzer_rule(Arc::new(distinct_keys::LeastSortKeys));
+    // Runs `from t, unnest(tags)`, of which DataFusion cannot make a join. `corrections.slt`
+    session.add_analyzer_rule(Arc::new(lateral::InlineLateral));
+    // Gives correlated subqueries the shape of which DataFusion makes a join. `lookups.slt`
+    session.add_analyzer_rule(Arc::new(lookups::AggregateLookups));
+    // Lets `except all` and `intersect all` count equal rows. `corrections.slt`
+    session.add_analyzer_rule(Arc::new(multisets::CountCopies));
+    // Makes 0 and -0 one value in sorts. `random.rs`
+    session.add_analyzer_rule(Arc::new(zeros::OneZero));
+    // Hands the order of a subquery to calls like `first`. It follows `AggregateLookups`, which
+    // adds such calls, and `OneZero`, whose sort keys it copies. `order.slt`
+    session.add_analyzer_rule(Arc::new(inherited_order::InheritOrder));
+    // Lets calls of `string_agg` have different orders. It follows `InheritOrder`, which gives an
+    // order to the calls that have none. `order.slt`
+    session.add_analyzer_rule(Arc::new(mixed_orders::MixedOrders));
+    // Computes an aggregate over a window from the rows of its frame alone. `order.slt`
+    session.add_analyzer_rule(Arc::new(moving_frames::MovingFrames));
+    // Keeps the sort above a running `min` or `max`. `corrections.slt`
+    session.add_analyzer_rule(Arc::new(extremes::UnsortedExtremes));
+    // Makes an overflow of `sum` an error. `stages.rs`
+    session.add_analyzer_rule(Arc::new(integers::CheckedSums));
+    Ok(())
+}
+
+/// Adds the analyzer's last pass, which only queries in SQL have.
+pub(crate) fn add_watches(session: &SessionContext, suspects: Suspects) {
+    // Wraps the expressions whose values may differ from DuckDB's, to make remarks. It follows all
+    // other rules, because it needs the final types and they do not know its wrappers.
+    // `differences.rs`
+    session.add_analyzer_rule(Arc::new(watching_rule(suspects)));
+}
+
+/// Makes the physical plan of a logical one. DataFusion calls the session's rules on the way.
+pub(crate) async fn physical_plan(
+    plan: &LogicalPlan,
+    state: &SessionState,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let optimized = state.optimize(&prepare(plan.clone())?)?;
+
+    // Computes the keys of a join below it, so that all workers make the same plan. It follows the
+    // optimizer, which finds those keys. `corrections.slt`
+    let optimized = join_keys::project_join_keys(optimized)?;
+
+    let planner = state.query_planner();
+    let physical = planner.create_physical_plan(&optimized, state).await?;
+
+    // Computes ranks and running sums a column at a time, for speed. It follows the physical
+    // optimizer, which knows only DataFusion's window operators. `shortcuts.rs`
+    running::replace_windows(physical, &optimized)
+}
+
+/// Returns DataFusion's rules for physical plans, with ours among them.
+pub(crate) fn physical_rules(tuning: Tuning) -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
+    let mut rules = PhysicalOptimizer::new().rules;
+
+    // Shuffles both sides of a join whose broadcast would be wrong or slow across tasks. It
+    // follows the rule that chooses broadcasts, and precedes those that add the shuffles.
+    // `stages.rs`, `wide.rs`
+    let selection = JoinSelection::new();
+    let position = rules
+        .iter()
+        .position(|rule| rule.name() == selection.name())
+        .map_or(0, |position| position + 1);
+    rules.insert(position, Arc::new(joins::HashInstead(tuning)));
+    rules
+}
