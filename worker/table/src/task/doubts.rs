@@ -12,6 +12,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use vivat_shared::stage::ReplanReason;
 
+use crate::dialect::syntax::is_unknown_function;
 use crate::plan::usage::UsedColumns;
 use crate::source::{InspectedInput, Scan, Selection};
 
@@ -130,8 +131,7 @@ pub(super) fn is_wrong_name(error: &DataFusionError, tables: &[InspectedInput]) 
             tables.iter().all(InspectedInput::has_all_columns)
                 || !matches!(**problem, SchemaError::FieldNotFound { .. })
         }
-        DataFusionError::Plan(problem) => problem.starts_with("Invalid function"),
-        _ => false,
+        other => is_unknown_function(other),
     }
 }
 

@@ -113,11 +113,7 @@ pub(super) fn is_disk_full(error: &DataFusionError) -> bool {
     let has_no_space = std::iter::successors(Some(outermost), |&cause| cause.source())
         .filter_map(|cause| cause.downcast_ref::<io::Error>())
         .any(|cause| cause.kind() == io::ErrorKind::StorageFull);
-    // DataFusion has only a text for its own limit.
-    has_no_space
-        || error
-            .to_string()
-            .contains("during the spilling process has exceeded")
+    has_no_space || syntax::exceeds_spill_limit(error)
 }
 
 fn spills_too_large(setting: StageSetting<'_>) -> EngineError {

@@ -67,6 +67,10 @@ fn wrong_name_is_reported_before_the_rest_of_a_file_is_read() {
     let expected = "line 2, column 7: there is no column `prise`: did you mean `price`?";
     files.refuses("select b from 't.csv'\nwhere prise > 1", expected);
     files.refuses("select b from 't.csv'", "t.csv: line 5002");
+
+    // The function gets the spelling of the column, and only DataFusion notices.
+    files.put("u.csv", csv.replace("price", "ABS"));
+    files.refuses("select \"ABS\"(b) from 'u.csv'", "Invalid function 'ABS'");
 }
 
 #[test]

@@ -1,5 +1,7 @@
-//! Words the errors of DataFusion for users. Most of them have only a text to tell them apart, so
-//! each that is reworded here has a test.
+//! Recognizes the errors of DataFusion, and words them for users.
+//!
+//! Most of them have only a text to tell them apart. No other module reads those texts, and each
+//! text that is matched here has a test.
 
 use std::sync::LazyLock;
 
@@ -88,6 +90,20 @@ impl SqlError {
         let place = span.map(|span| Location::new(span.start.line, span.start.column));
         Self::new(&problem).at(text, place.unwrap_or(Location::empty()))
     }
+}
+
+/// Returns true if a query calls a function that the session lacks.
+///
+/// Our own check refuses most such calls first. It misses `"ABS"(x)` beside a column `ABS`.
+pub(crate) fn is_unknown_function(root: &DataFusionError) -> bool {
+    matches!(root, DataFusionError::Plan(problem) if problem.starts_with("Invalid function"))
+}
+
+/// Returns true if a query has spilled more bytes than DataFusion was allowed to.
+pub(crate) fn exceeds_spill_limit(error: &DataFusionError) -> bool {
+    error
+        .to_string()
+        .contains("during the spilling process has exceeded")
 }
 
 fn reworded(message: &str) -> String {

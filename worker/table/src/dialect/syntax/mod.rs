@@ -16,6 +16,7 @@ mod upkeep;
 
 pub use catalog::{Action, Catalog, Query};
 pub use copy::CopyTarget;
+pub(crate) use engine_errors::{exceeds_spill_limit, is_unknown_function};
 pub(super) use error::Refusal;
 pub use error::SqlError;
 pub(crate) use parse::{Parsed, check, check_condition, condition, deep_thread, script};
