@@ -7,6 +7,7 @@
 //! | [`ScriptPasses::plan`], [`add_planners`] | expressions, while DataFusion builds the plan | |
 //! | [`prepare`] | the logical plan, before its types are coerced | |
 //! | [`add_analyzer_rules`], [`add_watches`] | the logical plan, in DataFusion's analyzer | |
+//! | [`optimizer_rules`] | the logical plan, in DataFusion's optimizer | |
 //! | [`physical_plan`], [`physical_rules`] | the optimized plan, and the physical one | |
 //!
 //! The comment on a pass says what it corrects, and names the file of `tests/slt` (or of `tests`)
@@ -20,6 +21,9 @@ use std::sync::Arc;
 use datafusion::common::{DFSchemaRef, Result};
 use datafusion::execution::{FunctionRegistry, SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::optimizer::push_down_filter::PushDownFilter;
+use datafusion::optimizer::simplify_expressions::SimplifyExpressions;
+use datafusion::optimizer::{Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::join_selection::JoinSelection;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -41,7 +45,7 @@ use super::syntax::rewrite::{self, precedence, scopes};
 use super::syntax::{Parsed, Refusal, TableName, tables};
 use super::text_values::TextValues;
 use super::{coercion, walk};
-use crate::differences::{Suspects, watching_rule};
+use crate::differences::{DisguiseWatches, RestoreWatches, Suspects, watching_rule};
 use crate::functions::replacements::PlainDollars;
 use crate::tuning::Tuning;
 
@@ -203,6 +207,25 @@ pub(crate) fn add_watches(session: &SessionContext, suspects: Suspects) {
     // other rules, because it needs the final types and they do not know its wrappers.
     // `differences.rs`
     session.add_analyzer_rule(Arc::new(watching_rule(suspects)));
+}
+
+/// Returns the rules of DataFusion's optimizer, with ours among them.
+pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
+    let mut rules = Vec::new();
+    for rule in Optimizer::new().rules {
+        let is_simplifier = rule.name() == SimplifyExpressions::new().name();
+        let moves_filters = rule.name() == PushDownFilter::new().name();
+        rules.push(rule);
+
+        // Hides the watches from the rules that turn subqueries into joins and move conditions.
+        // The simplifier must see them, so it comes first. `differences.rs`, `random.rs`
+        if is_simplifier {
+            rules.push(Arc::new(DisguiseWatches));
+        } else if moves_filters {
+            rules.push(Arc::new(RestoreWatches));
+        }
+    }
+    rules
 }
 
 /// Makes the physical plan of a logical one. DataFusion calls the session's rules on the way.

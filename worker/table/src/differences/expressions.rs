@@ -36,6 +36,11 @@ pub(crate) fn watching_rule(suspects: Suspects) -> ApplyFunctionRewrites {
     ApplyFunctionRewrites::new(vec![Arc::new(suspects)])
 }
 
+/// Returns true for the call of a watch. It has the name of the expression that it watches.
+pub(crate) fn is_watch(expr: &Expr) -> bool {
+    Watch::from_expr(expr).is_some()
+}
+
 impl FunctionRewrite for Suspects {
     fn name(&self) -> &str {
         "watch_differences"
@@ -236,15 +241,15 @@ fn text(expr: &Expr) -> String {
 
 /// Passes on its one operand, or the quotient of its two, and looks for a difference in them.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Watch {
+pub(super) struct Watch {
     name: &'static str,
-    difference: Difference,
-    result: DataType,
+    pub(super) difference: Difference,
+    pub(super) result: DataType,
     signature: Signature,
 }
 
 impl Watch {
-    fn call(difference: Difference, operands: Vec<Expr>, result: DataType) -> Expr {
+    pub(super) fn call(difference: Difference, operands: Vec<Expr>, result: DataType) -> Expr {
         let watch = Self {
             name: if operands.len() == 1 { WATCH } else { DIVIDE },
             difference,
@@ -252,6 +257,14 @@ impl Watch {
             signature: Signature::any(operands.len(), Volatility::Immutable),
         };
         ScalarUDF::from(watch).call(operands)
+    }
+
+    /// Returns the watch and its operands, if the expression is a call of one.
+    pub(super) fn from_expr(expr: &Expr) -> Option<(&Self, &[Expr])> {
+        let Expr::ScalarFunction(call) = expr else {
+            return None;
+        };
+        Some((call.func.inner().downcast_ref()?, &call.args))
     }
 
     fn is_met(&self, operands: &[ColumnarValue], result: &ColumnarValue) -> Result<bool> {

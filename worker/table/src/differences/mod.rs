@@ -3,9 +3,14 @@
 //! The text of a query says which differences it can meet (`suspects`). Only those are watched:
 //! in expressions (`expressions`, `average`), in sorted batches (`sorts`) and in results (`json`).
 //! A watch costs nothing once it has found a value.
+//!
+//! A watch is a call, and DataFusion plans calls differently from casts and operators. `disguise`
+//! and `bounds` make up for that, and so do the dialect's rules for keys (`join_keys`, `lookups`).
+//! `tests/random.rs` compares the answers with and without watches.
 
 mod average;
 mod bounds;
+mod disguise;
 mod expressions;
 mod json;
 mod kinds;
@@ -14,7 +19,8 @@ mod suspects;
 mod values;
 
 pub(crate) use self::bounds::with_unwatched_bounds;
-pub(crate) use self::expressions::watching_rule;
+pub(crate) use self::disguise::{DisguiseWatches, RestoreWatches};
+pub(crate) use self::expressions::{is_watch, watching_rule};
 pub(crate) use self::json::WatchedJson;
 pub(crate) use self::kinds::{Difference, forget_notes};
 pub(crate) use self::sorts::DescendingKeys;

@@ -20,6 +20,7 @@ pub(crate) fn session(tuning: Tuning) -> Result<SessionContext> {
     let state = passes::add_planners(SessionStateBuilder::new())
         .with_config(config(tuning)?)
         .with_default_features()
+        .with_optimizer_rules(passes::optimizer_rules())
         .with_physical_optimizer_rules(passes::physical_rules(tuning))
         .build();
     let mut session = SessionContext::new_with_state(state);

@@ -15,6 +15,7 @@ const TABLE: &str = "k,n,price,gap,word,seen
 const CHANGED: &str = r"
 of integers: 7 / 2
 of integers: count(*) from t where n / 2 = 3
+three places: count(*) from t a join t b on sqrt(a.n)::numeric = b.k
 of integers: n / 2, count(*) from t group by rollup (n / 2)
 of integers: (select max(n) / 2 from t), n // 2 from t
 of integers: (n / 2) // 1 from t
@@ -107,6 +108,34 @@ fn watched_groups_keep_the_released_answers() {
          group by k order by k",
         "a,b,c|2.333333,,2|4.000000,4.000000,1",
     );
+}
+
+#[test]
+fn watched_cast_can_be_the_key_of_a_join() {
+    let files = Files::new(&[
+        ("lines.csv", "ref,n\n01,5\n02,7\n,9\n"),
+        ("trees.csv", "id,name\n1,ash\n2,birch\n3,elm\n"),
+    ]);
+    files.gives(
+        "select ref, name from 'lines.csv' l join 'trees.csv' t on l.ref::numeric = t.id \
+         order by name",
+        "ref,name|01,ash|02,birch",
+    );
+    files.gives(
+        "select n from 'lines.csv' where ref::numeric not in (select id + 1 from 'trees.csv')",
+        "n|5",
+    );
+}
+
+#[test]
+fn watched_condition_still_guards_the_next_one() {
+    let files = Files::new(&[("t.csv", "k\n0\n1\n")]);
+    for query in [
+        "select count(*) n from 't.csv' where k / 2 <> 0 and 7 % k > 1",
+        "select count(*) n from (select k / 2 h, k from 't.csv') where h <> 0 and 7 % k > 1",
+    ] {
+        files.gives(query, "n|0");
+    }
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! Seeded random queries give the rows that DuckDB gives, in one task, and with tiny splits for
-//! few slots or many.
+//! few slots or many. The watches that make remarks change none of their answers.
 
 use std::sync::LazyLock;
 
@@ -12,6 +12,7 @@ use super::{Files, ONE_TASK};
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
 const SEEDS: u64 = 5;
 const QUERIES: usize = 10;
+const WATCHED_QUERIES: usize = 6;
 static GRAMMAR: LazyLock<String> = LazyLock::new(|| {
     std::fs::read_to_string(concat!(
         env!("CARGO_MANIFEST_DIR"),
@@ -127,9 +128,66 @@ fn random_queries_give_the_rows_that_duckdb_gives() {
     );
 }
 
+#[test]
+fn random_queries_answer_alike_with_and_without_watches() {
+    let files = Files::new(&[]);
+    let Some(mut duckdb) = DuckDb::start(files.dir.path()) else {
+        return;
+    };
+
+    let (mut wrong, mut with_rows) = (Vec::new(), 0);
+    for seed in of_simulation(SEEDS) {
+        let mut dice = Dice::new(seed);
+        write_tables(&mut dice, &mut duckdb);
+        for _ in 0..WATCHED_QUERIES {
+            let depth = dice.between(0, 1);
+            let query = draw(&mut dice, "watched statement", depth);
+            let split_bytes = *dice.pick(&[ONE_TASK, ONE_TASK, 2_000]).unwrap();
+            let watched = files.rows(split_bytes, &query);
+            let plain = files.rows(split_bytes, &without_watches(&query));
+
+            // The comment shifts the places that a message names, so only rows are compared.
+            if watched.as_ref().ok() != plain.as_ref().ok() {
+                let difference = first_difference(&watched, &plain);
+                wrong.push(format!(
+                    "seed {seed}, splits of {split_bytes}: {difference}\n  {query}"
+                ));
+            }
+            with_rows += usize::from(plain.is_ok_and(|rows| !rows.is_empty()));
+        }
+    }
+
+    let all = of_simulation(SEEDS).count() * WATCHED_QUERIES;
+    assert!(
+        wrong.is_empty(),
+        "{} of {all} differ:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
+    assert!(with_rows * 3 > all, "{with_rows} with rows, of {all}");
+}
+
+#[test]
+fn query_can_be_planned_without_its_watches() {
+    let files = Files::new(&[("t.csv", "k,p\n1,1.25\n")]);
+    let query = "explain select k / 2, p::numeric from 't.csv'";
+    for call in ["divide(", "watch("] {
+        assert!(files.answer(ONE_TASK, query).contains(call));
+        assert!(
+            !files
+                .answer(ONE_TASK, &without_watches(query))
+                .contains(call)
+        );
+    }
+}
+
+fn without_watches(query: &str) -> String {
+    query.replacen(' ', " /* unwatched */ ", 1)
+}
+
 fn first_difference(found: &Answer, expected: &Answer) -> String {
     match (found, expected) {
-        (_, Err(error)) => format!("DuckDB fails: {error:?}"),
+        (_, Err(error)) => format!("the witness fails: {error:?}"),
         (Err(error), _) => format!("{error:?}"),
         (Ok(found), Ok(expected)) => {
             let row = found
@@ -139,7 +197,7 @@ fn first_difference(found: &Answer, expected: &Answer) -> String {
                 .count();
             let (own, other) = (found.get(row), expected.get(row));
             format!(
-                "row {row} of {} is {own:?}; DuckDB has {other:?} of {}",
+                "row {row} of {} is {own:?}; the witness has {other:?} of {}",
                 found.len(),
                 expected.len()
             )

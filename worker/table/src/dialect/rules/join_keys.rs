@@ -7,6 +7,9 @@
 //!   b                                            Projection: a.*, lower(a.s), a.n + 1
 //!                                                b
 //! ```
+//!
+//! A single key is left to DataFusion, unless it is a watch. The watch of `a.s::numeric` has the
+//! name `a.s`, and DataFusion gives only casts a new name before it puts them beside that column.
 
 use std::sync::Arc;
 
@@ -14,6 +17,8 @@ use datafusion::common::Result;
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
+
+use crate::differences::is_watch;
 
 /// Rewrites an optimized plan.
 pub(crate) fn project_join_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -41,14 +46,14 @@ pub(crate) fn project_join_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(projected.data)
 }
 
-/// Makes columns of a side's keys, and returns true, if several of them are computed.
+/// Makes columns of a side's keys, and returns true, unless DataFusion can do that itself.
 fn project(
     side: &mut Arc<LogicalPlan>,
     mut keys: Vec<&mut Expr>,
     names: &AliasGenerator,
 ) -> Result<bool> {
     keys.retain(|key| key.try_as_col().is_none());
-    if keys.len() < 2 {
+    if keys.len() < 2 && !keys.iter().any(|key| is_watch(key)) {
         return Ok(false);
     }
     let mut columns: Vec<Expr> = side.schema().iter().map(Expr::from).collect();

@@ -7,6 +7,8 @@
 //! ```
 //!
 //! `only_value` runs after the join, so a key may have several rows if no outer row asks for it.
+//!
+//! Other correlated subqueries keep their shape. Only a key that is a cast becomes a column there.
 
 use std::sync::Arc;
 
@@ -17,14 +19,14 @@ use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{Result, exec_err};
+use datafusion::common::{DFSchema, Result, exec_err};
 use datafusion::functions_aggregate::expr_fn::{array_agg, first_value};
 use datafusion::functions_nested::expr_fn::array_slice;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, FetchType, Limit, LogicalPlan, LogicalPlanBuilder, Operator, SkipType,
-    SortExpr, Subquery, Volatility, create_udf, ident, lit,
+    ColumnarValue, Expr, ExprSchemable, FetchType, Limit, LogicalPlan, LogicalPlanBuilder,
+    Operator, SkipType, SortExpr, Subquery, Volatility, create_udf, ident, lit,
 };
 use datafusion::optimizer::AnalyzerRule;
 
@@ -43,8 +45,45 @@ impl AnalyzerRule for AggregateLookups {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let names = AliasGenerator::new();
         let rewritten = plan.transform_up_with_subqueries(|plan| rewrite(plan, &names))?;
+        let rewritten = rewritten
+            .data
+            .transform_up_with_subqueries(|plan| compute_cast_keys(plan, &names))?;
         Ok(rewritten.data)
     }
+}
+
+/// Makes a column of the cast in `where price::int = outer.n`, below an aggregate or a window.
+///
+/// DataFusion would group by `price`, so 1.1 and 1.2 would be two groups for one outer row. With a
+/// watch in the cast, it would refuse the subquery.
+fn compute_cast_keys(
+    plan: LogicalPlan,
+    names: &AliasGenerator,
+) -> Result<Transformed<LogicalPlan>> {
+    let has_groups = match &plan {
+        LogicalPlan::Aggregate(aggregate) => !aggregate.aggr_expr.is_empty(),
+        other => matches!(other, LogicalPlan::Window(_)),
+    };
+    if !has_groups {
+        return Ok(Transformed::no(plan));
+    }
+    plan.map_children(|rows| rows.transform_up(|part| compute_keys(part, names, is_cast_column)))
+}
+
+/// Returns true for the cast of a column, except of integers: coercion widens those all the time.
+fn is_cast_column(key: &Expr, schema: &DFSchema) -> bool {
+    let Expr::Cast(cast) = key else {
+        return false;
+    };
+    cast.expr.try_as_col().is_some()
+        && cast
+            .expr
+            .get_type(schema)
+            .is_ok_and(|given| !given.is_integer())
+}
+
+fn is_computed(key: &Expr, _: &DFSchema) -> bool {
+    key.try_as_col().is_none()
 }
 
 fn rewrite(plan: LogicalPlan, names: &AliasGenerator) -> Result<Transformed<LogicalPlan>> {
@@ -87,7 +126,9 @@ fn as_correlated(expr: &Expr) -> Option<&Subquery> {
 fn look_up(subquery: &Subquery, names: &AliasGenerator) -> Result<Expr> {
     let with_plan = |plan| Expr::ScalarSubquery(subquery.with_plan(Arc::new(plan)));
     let plan = LogicalPlan::clone(&subquery.subquery);
-    let plan = plan.transform_up(|part| compute_keys(part, names))?.data;
+    let plan = plan
+        .transform_up(|part| compute_keys(part, names, is_computed))?
+        .data;
     if let LogicalPlan::Limit(limit) = &plan
         && takes_first_row(limit)?
     {
@@ -168,7 +209,11 @@ fn aggregate(rows: &LogicalPlan, call: Expr, result: Expr) -> Result<LogicalPlan
 
 /// Makes a column of the left side of `lower(name) = outer.name`. DataFusion groups by columns, so
 /// it refuses such a key. With a cast as the key, it would repeat outer rows.
-fn compute_keys(plan: LogicalPlan, names: &AliasGenerator) -> Result<Transformed<LogicalPlan>> {
+fn compute_keys(
+    plan: LogicalPlan,
+    names: &AliasGenerator,
+    needs_column: fn(&Expr, &DFSchema) -> bool,
+) -> Result<Transformed<LogicalPlan>> {
     let mut filter = match plan {
         LogicalPlan::Filter(filter) if filter.predicate.contains_outer() => filter,
         other => return Ok(Transformed::no(other)),
@@ -184,7 +229,7 @@ fn compute_keys(plan: LogicalPlan, names: &AliasGenerator) -> Result<Transformed
             [&mut *equality.left, &mut *equality.right]
                 .into_iter()
                 .filter(|side| side.any_column_refs() && !side.contains_outer())
-                .filter(|side| side.try_as_col().is_none())
+                .filter(|side| needs_column(side, filter.input.schema()))
                 .for_each(|key| added.take(key));
         }
     }

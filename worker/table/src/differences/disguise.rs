@@ -1,0 +1,134 @@
+//! Disguises watches as casts while DataFusion's optimizer moves conditions.
+//!
+//! The optimizer treats a call differently from the cast or the division that the user has typed.
+//! It tests conditions with calls last, so a watched guard would follow the condition that it
+//! guards. It also looks through casts, but not through calls, to learn whether a key can be null.
+//!
+//! ```text
+//! divide(k, 2) <> 0 and 7 % k > 1   =>   cast(k / 2 as its own type) <> 0 and 7 % k > 1
+//! ```
+//!
+//! The cast's field has the name of the difference, so [`RestoreWatches`] can undo this. The
+//! simplifier must see the real watches: it would drop such a cast, or fold it without a remark.
+
+use datafusion::arrow::datatypes::Field;
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::{BinaryExpr, Cast, Expr, LogicalPlan, Operator};
+use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+
+use super::expressions::Watch;
+use super::kinds::Difference;
+
+/// The differences whose watches can stand where the query itself has no call.
+const DISGUISED: [Difference; 7] = [
+    Difference::IntegerDivision,
+    Difference::DecimalDivision,
+    Difference::IntegerCast,
+    Difference::TextCast,
+    Difference::DecimalPlaces,
+    Difference::AppliedOffset,
+    Difference::TimeAsText,
+];
+
+/// Replaces watches by casts that change no type.
+#[derive(Debug)]
+pub(crate) struct DisguiseWatches;
+
+impl OptimizerRule for DisguiseWatches {
+    fn name(&self) -> &str {
+        "disguise_watches"
+    }
+
+    fn rewrite(
+        &self,
+        plan: LogicalPlan,
+        _: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
+        rewrite_expressions(plan, disguise)
+    }
+}
+
+/// Turns the casts of [`DisguiseWatches`] back into watches.
+#[derive(Debug)]
+pub(crate) struct RestoreWatches;
+
+impl OptimizerRule for RestoreWatches {
+    fn name(&self) -> &str {
+        "restore_watches"
+    }
+
+    fn rewrite(
+        &self,
+        plan: LogicalPlan,
+        _: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
+        rewrite_expressions(plan, restore)
+    }
+}
+
+/// Rewrites every expression of a plan. No schema changes, because a watch and its cast have the
+/// same name and type.
+fn rewrite_expressions(
+    plan: LogicalPlan,
+    rewrite: fn(Expr) -> Transformed<Expr>,
+) -> Result<Transformed<LogicalPlan>> {
+    plan.transform_up_with_subqueries(|operator| {
+        operator.map_expressions(|expr| expr.transform_up(|part| Ok(rewrite(part))))
+    })
+}
+
+fn disguise(expr: Expr) -> Transformed<Expr> {
+    let Some((watch, operands)) = Watch::from_expr(&expr) else {
+        return Transformed::no(expr);
+    };
+    if !DISGUISED.contains(&watch.difference) {
+        return Transformed::no(expr);
+    }
+
+    let typed = match operands {
+        [dividend, divisor] => dividend.clone() / divisor.clone(),
+        _ => operands[0].clone(),
+    };
+    let field = Field::new(field_name(watch.difference), watch.result.clone(), true);
+    let cast = Cast::new_from_field(Box::new(typed), field.into());
+    Transformed::yes(Expr::Cast(cast))
+}
+
+fn restore(expr: Expr) -> Transformed<Expr> {
+    let Expr::Cast(cast) = &expr else {
+        return Transformed::no(expr);
+    };
+    let Some(difference) = difference_of(&cast.field) else {
+        return Transformed::no(expr);
+    };
+
+    let is_division = matches!(
+        difference,
+        Difference::IntegerDivision | Difference::DecimalDivision
+    );
+    let operands = match Expr::clone(&cast.expr) {
+        Expr::BinaryExpr(BinaryExpr {
+            left,
+            op: Operator::Divide,
+            right,
+        }) if is_division => vec![*left, *right],
+        operand => vec![operand],
+    };
+    let result = cast.field.data_type().clone();
+    Transformed::yes(Watch::call(difference, operands, result))
+}
+
+fn field_name(difference: Difference) -> String {
+    format!("vivat:{difference:?}")
+}
+
+/// Returns `None` for the field of an ordinary cast, which has no name.
+fn difference_of(field: &Field) -> Option<Difference> {
+    if field.name().is_empty() {
+        return None;
+    }
+    DISGUISED
+        .into_iter()
+        .find(|difference| field_name(*difference) == *field.name())
+}
