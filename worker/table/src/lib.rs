@@ -18,6 +18,7 @@
 //! - `removal/` finds the files that `delete`, `optimize` and `--replace-where` rewrite.
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
 //! - `task/` makes a step of it all, and runs its plan attempt and its tasks.
+//! - `trees.rs` rewrites DataFusion's plans and expressions.
 //! - `stored.rs` encodes what these hand to one another.
 //! - `sink/` encodes the result.
 
@@ -36,6 +37,7 @@ mod stored;
 mod task;
 #[cfg(test)]
 mod tests;
+mod trees;
 mod tuning;
 mod types;
 

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::Operator::{self, And, Eq, Gt, GtEq, Lt, LtEq};
 use datafusion::physical_expr::expressions::{
@@ -18,12 +18,13 @@ use datafusion::physical_expr::expressions::{
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 
 use super::expressions::WATCH;
+use crate::trees::RewriteTree;
 
 type ExprRef = Arc<dyn PhysicalExpr>;
 
 /// Adds bounds to each comparison of a watched column with numbers.
 pub(crate) fn with_unwatched_bounds(expr: ExprRef) -> Result<ExprRef> {
-    let bounded = expr.transform_up(|test| {
+    let bounded = expr.rewrite_up(|test| {
         Ok(match bounds(&test) {
             Some(bounds) => Transformed::yes(binary(test, And, bounds)),
             None => Transformed::no(test),

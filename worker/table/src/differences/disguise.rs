@@ -13,12 +13,13 @@
 
 use datafusion::arrow::datatypes::Field;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, LogicalPlan, Operator};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
 use super::expressions::Watch;
 use super::kinds::Difference;
+use crate::trees::{RewritePlan, RewriteTree};
 
 /// The differences whose watches can stand where the query itself has no call.
 const DISGUISED: [Difference; 7] = [
@@ -45,7 +46,7 @@ impl OptimizerRule for DisguiseWatches {
         plan: LogicalPlan,
         _: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
-        rewrite_expressions(plan, disguise)
+        rewrite_everywhere(plan, disguise)
     }
 }
 
@@ -63,18 +64,18 @@ impl OptimizerRule for RestoreWatches {
         plan: LogicalPlan,
         _: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
-        rewrite_expressions(plan, restore)
+        rewrite_everywhere(plan, restore)
     }
 }
 
 /// Rewrites every expression of a plan. No schema changes, because a watch and its cast have the
 /// same name and type.
-fn rewrite_expressions(
+fn rewrite_everywhere(
     plan: LogicalPlan,
     rewrite: fn(Expr) -> Transformed<Expr>,
 ) -> Result<Transformed<LogicalPlan>> {
-    plan.transform_up_with_subqueries(|operator| {
-        operator.map_expressions(|expr| expr.transform_up(|part| Ok(rewrite(part))))
+    plan.rewrite_up_with_subqueries(|operator| {
+        operator.rewrite_expressions(|expr| expr.rewrite_up(|part| Ok(rewrite(part))))
     })
 }
 

@@ -12,7 +12,7 @@ use datafusion::arrow::compute::prep_null_mask_filter;
 use datafusion::arrow::datatypes::{Field, FieldRef, Fields, Schema, SchemaRef};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::common::cast::as_boolean_array;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result, internal_err, plan_err};
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
@@ -25,6 +25,7 @@ use super::subqueries;
 use crate::dialect::coercion::coerce;
 use crate::plan::logical::Logical;
 use crate::sink::Unwritable;
+use crate::trees::RewriteTree;
 use crate::types::conform;
 
 /// A message shows so much of a row.
@@ -174,7 +175,7 @@ fn in_own_names(filter: &Filter, table: &Schema) -> Result<Expr> {
         .clone()
         .unalias_nested()
         .data
-        .transform_up(|part| {
+        .rewrite_up(|part| {
             let Expr::Column(column) = &part else {
                 return Ok(Transformed::no(part));
             };

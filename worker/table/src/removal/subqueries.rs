@@ -7,7 +7,7 @@
 use std::collections::HashSet;
 
 use datafusion::arrow::array::{RecordBatch, new_empty_array};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue, plan_err};
 use datafusion::logical_expr::{Expr, LogicalPlan, Subquery, lit};
 use datafusion::physical_plan::execute_stream;
@@ -16,6 +16,7 @@ use vivat_shared::shown::thousands;
 
 use crate::plan::logical::Logical;
 use crate::source::{Access, Scan};
+use crate::trees::{RewritePlan, RewriteTree};
 use crate::types::ipc;
 
 /// Every task gets all values, and plans with them.
@@ -49,7 +50,7 @@ async fn distinct_values(
     plan: &LogicalPlan,
     access: &Access,
 ) -> Result<Vec<ScalarValue>> {
-    let opened = logical.physical(plan).await?.transform_up(|operator| {
+    let opened = logical.physical(plan).await?.rewrite_up(|operator| {
         let scan = Scan::from_plan(&operator).map(|scan| scan.for_task(0..1, access, false));
         Ok(Transformed::yes(scan.unwrap_or(operator)))
     })?;
@@ -90,9 +91,9 @@ fn replace_each(
     plan: LogicalPlan,
     mut values: impl FnMut(&Subquery) -> Result<Vec<Expr>>,
 ) -> Result<LogicalPlan> {
-    let replaced = plan.transform_up(|operator| {
-        operator.map_expressions(|expression| {
-            expression.transform_up(|part| replace(part, &mut values))
+    let replaced = plan.rewrite_up(|operator| {
+        operator.rewrite_expressions(|expression| {
+            expression.rewrite_up(|part| replace(part, &mut values))
         })
     });
     Ok(replaced?.data)

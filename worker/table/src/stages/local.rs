@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{Field, Schema};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue, exec_err, internal_datafusion_err, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
@@ -28,6 +28,7 @@ use super::share::{Share, runs_of};
 use super::{Division, Node, Plan, Role, Stage, Stages, Value, sort};
 use crate::sink::Partitioner;
 use crate::source::{Access, Scan};
+use crate::trees::RewriteTree;
 use crate::tuning::MemoryStrategy;
 
 type ExprRef = Arc<dyn PhysicalExpr>;
@@ -344,7 +345,7 @@ impl Builder<'_> {
 
     fn undivided(&self, plan: &Plan) -> Result<Plan> {
         let mut counted = std::collections::BTreeSet::new();
-        let opened = plan.clone().transform_up(|plan| {
+        let opened = plan.clone().rewrite_up(|plan| {
             let opened = Scan::from_plan(&plan).map(|scan| {
                 let is_counted = scan
                     .table()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
@@ -15,6 +15,7 @@ use super::expressions::project;
 use super::operands::{Coercion, Scope};
 use super::table::Place;
 use crate::dialect::plans::columns;
+use crate::trees::{RewritePlan, RewriteTree};
 
 impl Coercion {
     pub(super) fn plan(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -39,7 +40,7 @@ impl Coercion {
             other => {
                 let mut rewrite = |below| self.plan(below).map(Transformed::yes);
                 let plan = other.map_subqueries(&mut rewrite)?.data;
-                let plan = plan.map_children(&mut rewrite)?.data;
+                let plan = plan.rewrite_children(&mut rewrite)?.data;
                 self.operator(&plan)
             }
         }
@@ -51,14 +52,14 @@ impl Coercion {
         let names = NamePreserver::new(original);
         let mut rewrite = |whole: Expr| {
             let name = names.save(&whole);
-            let rewritten = whole.transform_up(|mut part| {
+            let rewritten = whole.rewrite_up(|mut part| {
                 self.expression(&mut part, Scope { schema, inputs })?;
                 Ok(Transformed::yes(part))
             });
             rewritten.map(|whole| whole.update_data(|whole| name.restore(whole)))
         };
-        let rewritten = original.clone().map_expressions(|expr| match expr {
-            Expr::GroupingSet(_) => expr.map_children(&mut rewrite),
+        let rewritten = original.clone().rewrite_expressions(|expr| match expr {
+            Expr::GroupingSet(_) => expr.rewrite_children(&mut rewrite),
             other => rewrite(other),
         });
 

@@ -9,11 +9,13 @@
 use std::sync::Arc;
 
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::{FunctionRewrite, strip_outer_reference};
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+
+use crate::trees::RewriteTree;
 
 #[derive(Debug)]
 pub(crate) struct CorrelatedIn;
@@ -39,9 +41,9 @@ impl FunctionRewrite for CorrelatedIn {
         let repetitions = [tested.clone().eq(selected.clone()), selected.eq(tested)];
 
         let rewritten =
-            LogicalPlan::clone(&test.subquery.subquery).transform_up(|plan| match &plan {
+            LogicalPlan::clone(&test.subquery.subquery).rewrite_up(|plan| match &plan {
                 LogicalPlan::Join(join) if join.join_type.is_outer() => {
-                    plan.transform_up(|below| Ok(reject_nulls(below, &repetitions)))
+                    plan.rewrite_up(|below| Ok(reject_nulls(below, &repetitions)))
                 }
                 _ => Ok(Transformed::no(plan)),
             })?;

@@ -15,6 +15,7 @@ use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::dialect::syntax::SORT_KEY;
+use crate::trees::RewritePlan;
 
 #[derive(Debug)]
 pub(crate) struct LeastSortKeys;
@@ -25,7 +26,7 @@ impl AnalyzerRule for LeastSortKeys {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.transform_up_with_subqueries(|plan| {
+        let rewritten = plan.rewrite_up_with_subqueries(|plan| {
             let LogicalPlan::Distinct(Distinct::All(input)) = &plan else {
                 return Ok(Transformed::no(plan));
             };

@@ -13,6 +13,8 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, when};
 use datafusion::optimizer::AnalyzerRule;
 
+use crate::trees::RewritePlan;
+
 #[derive(Debug)]
 pub(crate) struct UnsortedExtremes;
 
@@ -22,7 +24,7 @@ impl AnalyzerRule for UnsortedExtremes {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.transform_up_with_subqueries(|plan| {
+        let rewritten = plan.rewrite_up_with_subqueries(|plan| {
             let LogicalPlan::Window(window) = &plan else {
                 return Ok(Transformed::no(plan));
             };

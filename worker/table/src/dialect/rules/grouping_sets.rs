@@ -6,23 +6,25 @@
 //! ```
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+
+use crate::trees::{RewritePlan, RewriteTree};
 
 /// Rewrites a plan before the analyzer does.
 pub(crate) fn name_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let named = plan.transform_up_with_subqueries(|plan| {
+    let named = plan.rewrite_up_with_subqueries(|plan| {
         let LogicalPlan::Aggregate(aggregate) = &plan else {
             return Ok(Transformed::no(plan));
         };
         if !matches!(aggregate.group_expr[..], [Expr::GroupingSet(_)]) {
             return Ok(Transformed::no(plan));
         }
-        plan.map_expressions(|expr| match &expr {
-            Expr::GroupingSet(_) => expr.map_children(with_name),
+        plan.rewrite_expressions(|expr| match &expr {
+            Expr::GroupingSet(_) => expr.rewrite_children(with_name),
             // Its arguments must stay equal to the keys.
             Expr::AggregateFunction(call) if call.func.name() == "grouping" => {
-                expr.map_children(with_name)
+                expr.rewrite_children(with_name)
             }
             _ => Ok(Transformed::no(expr)),
         })

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use datafusion::arrow::array::UInt64Array;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::expr::NullTreatment;
@@ -31,6 +31,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::dialect::plans::{columns, has_expression};
+use crate::trees::RewriteTree;
 
 /// The functions whose value depends on the order of the rows.
 const BY_POSITION: [&str; 10] = [
@@ -166,7 +167,7 @@ impl Ordered {
 
     fn from_first_ordered_input(plan: &LogicalPlan, search: &Search) -> Result<Option<Self>> {
         let mut keys = Vec::new();
-        let mut wider = plan.clone().map_children(|input| {
+        let mut wider = plan.clone().rewrite_children(|input| {
             if keys.is_empty()
                 && let Some(ordered) = Self::from_plan(&input, search)?
             {

@@ -18,6 +18,8 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr_common::datum::apply;
 
+use crate::trees::RewritePlan;
+
 /// Holds the sum of more 64-bit integers than anybody has.
 const WIDE: DataType = DataType::Decimal128(28, 0);
 
@@ -101,7 +103,7 @@ impl AnalyzerRule for CheckedSums {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let checked = plan.transform_up_with_subqueries(|plan| {
+        let checked = plan.rewrite_up_with_subqueries(|plan| {
             let wide = match &plan {
                 LogicalPlan::Aggregate(aggregate)
                     if let Some(sums) = widened(&aggregate.aggr_expr, &aggregate.input) =>

@@ -19,11 +19,12 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
 
 use crate::differences::is_watch;
+use crate::trees::RewritePlan;
 
 /// Rewrites an optimized plan.
 pub(crate) fn project_join_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
     let names = AliasGenerator::new();
-    let projected = plan.transform_up_with_subqueries(|plan| {
+    let projected = plan.rewrite_up_with_subqueries(|plan| {
         let LogicalPlan::Join(mut join) = plan else {
             return Ok(Transformed::no(plan));
         };

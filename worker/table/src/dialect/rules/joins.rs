@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, Result};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::joins::{
@@ -20,6 +20,7 @@ use datafusion::physical_plan::{
     ExecutionPlan, ExecutionPlanProperties, StatisticsArgs, StatisticsContext,
 };
 
+use crate::trees::RewriteTree;
 use crate::tuning::Tuning;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -89,7 +90,7 @@ pub(crate) fn estimated_rows(plan: &Plan) -> Option<u64> {
 
 impl PhysicalOptimizerRule for HashInstead {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let divided = plan.transform_up(|plan| match plan.downcast_ref::<HashJoinExec>() {
+        let divided = plan.rewrite_up(|plan| match plan.downcast_ref::<HashJoinExec>() {
             Some(join) if self.applies(&plan, join) => join
                 .builder()
                 .with_partition_mode(PartitionMode::Partitioned)

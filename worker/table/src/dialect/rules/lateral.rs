@@ -12,10 +12,12 @@
 
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinType, NullHandling, Result, UnnestOptions, plan_err};
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection, lit};
 use datafusion::optimizer::AnalyzerRule;
+
+use crate::trees::{RewritePlan, RewriteTree};
 
 #[derive(Debug)]
 pub(crate) struct InlineLateral;
@@ -27,7 +29,7 @@ impl AnalyzerRule for InlineLateral {
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let names = AliasGenerator::new();
-        let inlined = plan.transform_up_with_subqueries(|plan| match &plan {
+        let inlined = plan.rewrite_up_with_subqueries(|plan| match &plan {
             LogicalPlan::Join(join) if is_lateral(&join.right) && reads_no_table(&join.right) => {
                 Inliner {
                     join,
@@ -158,7 +160,7 @@ impl Inliner<'_> {
         let mut columns = Vec::new();
         for expr in &projection.expr {
             let name = self.names.next("__lateral");
-            values.push(expr.clone().unalias().transform_up(bind)?.data.alias(&name));
+            values.push(expr.clone().unalias().rewrite_up(bind)?.data.alias(&name));
             columns.push(Column::from_name(name));
         }
         Ok(Extended {

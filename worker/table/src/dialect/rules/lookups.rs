@@ -31,6 +31,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::dialect::plans::columns;
+use crate::trees::{RewritePlan, RewriteTree};
 
 const FOUND: &str = "__found";
 
@@ -44,10 +45,10 @@ impl AnalyzerRule for AggregateLookups {
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let names = AliasGenerator::new();
-        let rewritten = plan.transform_up_with_subqueries(|plan| rewrite(plan, &names))?;
+        let rewritten = plan.rewrite_up_with_subqueries(|plan| rewrite(plan, &names))?;
         let rewritten = rewritten
             .data
-            .transform_up_with_subqueries(|plan| compute_cast_keys(plan, &names))?;
+            .rewrite_up_with_subqueries(|plan| compute_cast_keys(plan, &names))?;
         Ok(rewritten.data)
     }
 }
@@ -67,7 +68,7 @@ fn compute_cast_keys(
     if !has_groups {
         return Ok(Transformed::no(plan));
     }
-    plan.map_children(|rows| rows.transform_up(|part| compute_keys(part, names, is_cast_column)))
+    plan.rewrite_children(|rows| rows.rewrite_up(|part| compute_keys(part, names, is_cast_column)))
 }
 
 /// Returns true for the cast of a column, except of integers: coercion widens those all the time.
@@ -95,12 +96,12 @@ fn rewrite(plan: LogicalPlan, names: &AliasGenerator) -> Result<Transformed<Logi
     };
     let preserver = NamePreserver::new(&plan);
     let mut added = AddedColumns::new(names);
-    let rewritten = plan.map_expressions(|expr| {
+    let rewritten = plan.rewrite_expressions(|expr| {
         if !expr.exists(|part| Ok(as_correlated(part).is_some()))? {
             return Ok(Transformed::no(expr));
         }
         let name = preserver.save(&expr);
-        let replaced = expr.transform_up(|part| {
+        let replaced = expr.rewrite_up(|part| {
             let Some(subquery) = as_correlated(&part) else {
                 return Ok(Transformed::no(part));
             };
@@ -127,7 +128,7 @@ fn look_up(subquery: &Subquery, names: &AliasGenerator) -> Result<Expr> {
     let with_plan = |plan| Expr::ScalarSubquery(subquery.with_plan(Arc::new(plan)));
     let plan = LogicalPlan::clone(&subquery.subquery);
     let plan = plan
-        .transform_up(|part| compute_keys(part, names, is_computed))?
+        .rewrite_up(|part| compute_keys(part, names, is_computed))?
         .data;
     if let LogicalPlan::Limit(limit) = &plan
         && takes_first_row(limit)?
@@ -273,7 +274,7 @@ impl<'n> AddedColumns<'n> {
             return Ok(plan);
         }
         let visible = columns(&plan);
-        let extended = plan.map_children(|input| {
+        let extended = plan.rewrite_children(|input| {
             let columns = columns(&input).into_iter();
             LogicalPlanBuilder::from(input)
                 .project(columns.chain(self.values.clone()))?

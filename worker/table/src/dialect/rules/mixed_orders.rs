@@ -13,6 +13,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::functions::self_sorting::SelfSorting;
+use crate::trees::RewritePlan;
 
 #[derive(Debug)]
 pub(crate) struct MixedOrders;
@@ -23,7 +24,7 @@ impl AnalyzerRule for MixedOrders {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.transform_up_with_subqueries(|mut plan| {
+        let rewritten = plan.rewrite_up_with_subqueries(|mut plan| {
             let LogicalPlan::Aggregate(aggregate) = &mut plan else {
                 return Ok(Transformed::no(plan));
             };

@@ -11,7 +11,7 @@ use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err};
 use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{
@@ -20,6 +20,8 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
+
+use crate::trees::{RewritePlan, RewriteTree};
 
 /// How the names of the wrapped functions begin. Sums and means are wrapped only for floats.
 const WRAPPED: [&str; 10] = [
@@ -46,12 +48,12 @@ impl AnalyzerRule for MovingFrames {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.transform_up_with_subqueries(|plan| {
+        let rewritten = plan.rewrite_up_with_subqueries(|plan| {
             let LogicalPlan::Window(window) = &plan else {
                 return Ok(Transformed::no(plan));
             };
             let schema = window.input.schema().clone();
-            plan.map_expressions(|call| call.transform_up(|part| wrap(part, &schema)))
+            plan.rewrite_expressions(|call| call.rewrite_up(|part| wrap(part, &schema)))
         });
         Ok(rewritten?.data)
     }

@@ -21,6 +21,8 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
+use crate::trees::RewritePlan;
+
 const LEFT_COPY: &str = "left copy";
 const RIGHT_COPY: &str = "right copy";
 
@@ -34,7 +36,7 @@ impl AnalyzerRule for CountCopies {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let counted = plan.transform_up_with_subqueries(|plan| match plan {
+        let counted = plan.rewrite_up_with_subqueries(|plan| match plan {
             LogicalPlan::Join(join) if is_over_multisets(&join) => {
                 with_copies(join).map(Transformed::yes)
             }

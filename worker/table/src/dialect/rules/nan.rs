@@ -6,11 +6,13 @@
 //! ```
 
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions::expr_fn::nanvl;
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{Expr, ExprSchemable, lit};
+
+use crate::trees::RewriteTree;
 
 /// The functions that are not defined for all numbers.
 const PARTIAL: [&str; 12] = [
@@ -42,7 +44,7 @@ impl FunctionRewrite for OneNan {
         {
             let nan = lit(ScalarValue::from(f64::NAN).cast_to(&data_type)?);
             // Once is enough for a whole formula.
-            let formula = expr.map_children(|operand| {
+            let formula = expr.rewrite_children(|operand| {
                 Ok(match operand {
                     Expr::ScalarFunction(mut call)
                         if call.name() == "nanvl" && call.args.last() == Some(&nan) =>

@@ -13,9 +13,11 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{LogicalPlan, Projection, Sort};
 
+use crate::trees::RewritePlan;
+
 /// Rewrites a plan before the analyzer does.
 pub(crate) fn order_by_name(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let ordered = plan.transform_up_with_subqueries(|mut plan| {
+    let ordered = plan.rewrite_up_with_subqueries(|mut plan| {
         if let LogicalPlan::Projection(selected) = &mut plan
             && let LogicalPlan::Sort(sort) = &*selected.input
             && let LogicalPlan::Projection(needed) = &*sort.input

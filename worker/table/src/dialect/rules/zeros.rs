@@ -12,6 +12,8 @@ use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, SortExpr, lit};
 use datafusion::optimizer::AnalyzerRule;
 
+use crate::trees::RewritePlan;
+
 /// Rewrites sorts as a rule, and calls as an expression.
 #[derive(Debug)]
 pub(crate) struct OneZero;
@@ -22,7 +24,7 @@ impl AnalyzerRule for OneZero {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.transform_up_with_subqueries(|plan| {
+        let rewritten = plan.rewrite_up_with_subqueries(|plan| {
             let LogicalPlan::Sort(mut sort) = plan else {
                 return Ok(Transformed::no(plan));
             };

@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, internal_err};
 use datafusion::execution::{FunctionRegistry, SessionState};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawScalarExpr};
@@ -33,6 +33,7 @@ use vivat_shared::table_remark::{TableRemark, Topic};
 
 use self::markers::{MARKER, VALUE_MARKER, mark};
 use crate::source::{Conversion, PlannedTable, TextTag, has_no_values};
+use crate::trees::RewriteTree;
 
 /// What a script has done with tagged columns.
 #[derive(Debug, Clone, Default)]
@@ -163,7 +164,7 @@ impl Scope<'_> {
             return Some(field);
         }
         // Both sides of a join have the column of `using`. DataFusion later takes the first.
-        let qualified = expression.clone().transform_up(|inner| {
+        let qualified = expression.clone().rewrite_up(|inner| {
             let first = inner
                 .try_as_col()
                 .filter(|column| column.relation.is_none())

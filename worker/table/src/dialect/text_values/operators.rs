@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::functions::string::expr_fn::replace;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
@@ -13,13 +13,14 @@ use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection, SortExpr
 use super::expressions::Usage;
 use super::{Scope, TextUses};
 use crate::source::TextTag;
+use crate::trees::{RewritePlan, RewriteTree};
 
 pub(super) fn rewrite(plan: LogicalPlan, uses: &mut TextUses) -> Result<LogicalPlan> {
-    let plan = plan.transform_up_with_subqueries(|plan| keys(plan, uses).map(Transformed::yes))?;
+    let plan = plan.rewrite_up_with_subqueries(|plan| keys(plan, uses).map(Transformed::yes))?;
     // Only now is it known which columns are used by value.
     Ok(plan
         .data
-        .transform_up_with_subqueries(|plan| null_tests(one_notation(plan, uses)?, uses))?
+        .rewrite_up_with_subqueries(|plan| null_tests(one_notation(plan, uses)?, uses))?
         .data)
 }
 
@@ -150,10 +151,10 @@ fn null_tests(plan: LogicalPlan, uses: &mut TextUses) -> Result<Transformed<Logi
         }
         Ok(Transformed::new_transformed(expression, is_changed))
     };
-    plan.map_expressions(|expression| {
+    plan.rewrite_expressions(|expression| {
         let name = names.save(&expression);
         Ok(expression
-            .transform_up(&mut rewrite)?
+            .rewrite_up(&mut rewrite)?
             .update_data(|rewritten| name.restore(rewritten)))
     })
 }

@@ -15,6 +15,7 @@ use datafusion::physical_plan::joins::utils::build_join_schema;
 use datafusion::physical_plan::projection::ProjectionExec;
 
 use crate::stages::Plan;
+use crate::trees::RewriteTree;
 
 /// The operators that pass on the columns of each child as they are.
 const PASSING: [&str; 7] = [
@@ -152,7 +153,7 @@ pub(in crate::stages) fn in_input_columns(
     operator: &Plan,
     input: &Plan,
 ) -> Option<Arc<dyn PhysicalExpr>> {
-    let moved = expr.transform_up(|expr| {
+    let moved = expr.rewrite_up(|expr| {
         let Some(column) = expr.downcast_ref::<Column>() else {
             return Ok(Transformed::no(expr));
         };

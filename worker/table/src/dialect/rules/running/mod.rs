@@ -14,7 +14,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
@@ -26,6 +26,7 @@ use datafusion::physical_plan::{
 use self::calls::Call;
 use self::stream::Windows;
 use crate::dialect::plans::has_expression;
+use crate::trees::RewriteTree;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -34,7 +35,7 @@ pub(crate) fn replace_windows(plan: Plan, logical: &LogicalPlan) -> Result<Plan>
     if has_filtered_window(logical)? {
         return Ok(plan);
     }
-    let replaced = plan.transform_up(|plan| {
+    let replaced = plan.rewrite_up(|plan| {
         Ok(match RunningWindowExec::from_plan(&plan) {
             Some(running) => Transformed::yes(running),
             None => Transformed::no(plan),

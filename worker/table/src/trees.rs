@@ -1,0 +1,65 @@
+//! Rewrites DataFusion's plans and expressions without compiling a traversal for each closure.
+//!
+//! DataFusion's traversals are generic over the closure, so each call would get its own copy of the
+//! code for all kinds of operators or expressions. These methods pass the closure through `dyn`,
+//! which leaves one copy for each type of tree. `clippy.toml` forbids the originals elsewhere.
+//! The traversals that only read are small, and are used as they are.
+
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the one instance of each traversal"
+)]
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+
+type Rewritten<T> = Result<Transformed<T>>;
+
+/// Rewrites any plan or expression.
+pub(crate) trait RewriteTree: TreeNode {
+    /// Rewrites all nodes, children before their parent, like [`TreeNode::transform_up`].
+    fn rewrite_up(self, mut rewrite: impl FnMut(Self) -> Rewritten<Self>) -> Rewritten<Self> {
+        self.transform_up(erased(&mut rewrite))
+    }
+
+    /// Rewrites only the direct children, like [`TreeNode::map_children`].
+    fn rewrite_children(self, mut rewrite: impl FnMut(Self) -> Rewritten<Self>) -> Rewritten<Self> {
+        self.map_children(erased(&mut rewrite))
+    }
+}
+
+impl<T: TreeNode> RewriteTree for T {}
+
+/// Rewrites the parts that only a logical plan has.
+pub(crate) trait RewritePlan: Sized {
+    /// Rewrites all operators, children before their parent, and also those of subqueries.
+    fn rewrite_up_with_subqueries(
+        self,
+        rewrite: impl FnMut(Self) -> Rewritten<Self>,
+    ) -> Rewritten<Self>;
+
+    /// Rewrites the outermost expressions of this one operator.
+    fn rewrite_expressions(self, rewrite: impl FnMut(Expr) -> Rewritten<Expr>) -> Rewritten<Self>;
+}
+
+impl RewritePlan for LogicalPlan {
+    fn rewrite_up_with_subqueries(
+        self,
+        mut rewrite: impl FnMut(Self) -> Rewritten<Self>,
+    ) -> Rewritten<Self> {
+        self.transform_up_with_subqueries(erased(&mut rewrite))
+    }
+
+    fn rewrite_expressions(
+        self,
+        mut rewrite: impl FnMut(Expr) -> Rewritten<Expr>,
+    ) -> Rewritten<Self> {
+        self.map_expressions(erased(&mut rewrite))
+    }
+}
+
+/// Gives all closures over one kind of node the same type.
+fn erased<T>(rewrite: &mut dyn FnMut(T) -> Rewritten<T>) -> &mut dyn FnMut(T) -> Rewritten<T> {
+    rewrite
+}
