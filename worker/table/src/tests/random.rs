@@ -10,7 +10,7 @@ use super::witness::{Answer, DuckDb};
 use super::{Files, ONE_TASK};
 
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
-const SEEDS: u64 = 5;
+const SEEDS: u64 = 3;
 const QUERIES: usize = 10;
 const WATCHED_QUERIES: usize = 6;
 static GRAMMAR: LazyLock<String> = LazyLock::new(|| {

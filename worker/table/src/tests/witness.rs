@@ -2,8 +2,10 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
+
+use parking_lot::Mutex;
 
 use super::Files;
 
@@ -18,8 +20,7 @@ pub(super) struct DuckDb {
 impl DuckDb {
     /// Returns `None`, and reports the test as skipped, if it cannot be installed.
     pub(super) fn start(directory: &Path) -> Option<Self> {
-        let python = vivat_testkit::python::with_modules("duckdb==2.0.1", "duckdb")?;
-        let mut process = Command::new(python)
+        let mut process = Command::new(python_with_duckdb()?)
             .args(["-c", include_str!("witness.py")])
             .current_dir(directory)
             .stdin(Stdio::piped())
@@ -43,6 +44,18 @@ impl DuckDb {
             .unwrap()
             .map(lines)
     }
+}
+
+/// Finds the Python once for all tests, because that check starts it and imports DuckDB.
+///
+/// A failure is not remembered, so that each test reports that it was skipped.
+fn python_with_duckdb() -> Option<PathBuf> {
+    static FOUND: Mutex<Option<PathBuf>> = Mutex::new(None);
+    let mut found = FOUND.lock();
+    if found.is_none() {
+        *found = vivat_testkit::python::with_modules("duckdb==2.0.1", "duckdb");
+    }
+    found.clone()
 }
 
 impl Drop for DuckDb {
