@@ -3,7 +3,7 @@
 //! | Step | Works on | Runs |
 //! |---|---|---|
 //! | [`rewrite_syntax`] | the syntax tree, without its tables | on clients and workers |
-//! | [`ScriptPasses::resolve_names`] | the syntax tree, with the columns of its tables | on workers |
+//! | [`ScriptPasses::resolve_names`] | the syntax tree, with its tables | on workers |
 //! | [`ScriptPasses::plan`], [`add_planners`] | expressions, while DataFusion builds the plan | |
 //! | [`prepare`] | the logical plan, before its types are coerced | |
 //! | [`add_analyzer_rules`], [`add_watches`] | the logical plan, in DataFusion's analyzer | |
