@@ -126,7 +126,7 @@ fn jobs_share_busy_workers_and_an_urgent_one_goes_first() {
             .to_vec(),
         ..Extras::default()
     };
-    let cluster = Cluster::start_with(Shape::default(), &busy);
+    let cluster = Cluster::start_with(Shape::ONE_MASTER, &busy);
     // Every attempt is delayed by three seconds, so the first job takes a while.
     let first = count(&cluster, "first", 12, &[]);
     cluster.await_job(&first.1, "an attempt", |view| {
@@ -153,7 +153,7 @@ fn busy_workers_hand_back_what_goes_by_load_and_that_is_no_failure() {
         worker_args: ["--load-probability", "0.5"].map(str::to_owned).to_vec(),
         ..Extras::default()
     };
-    let cluster = Cluster::start_with(Shape::default(), &busy);
+    let cluster = Cluster::start_with(Shape::ONE_MASTER, &busy);
     let (job, id) = count(&cluster, "words", 6, &["--policy", "least-loaded"]);
     let view = cluster.await_success(&id);
     assert_same_as_oracle(&cluster, &job);

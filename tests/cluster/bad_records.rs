@@ -83,10 +83,7 @@ const CASES: [Case; 6] = [
 
 #[test]
 fn bad_rows_are_reported_with_file_and_line_or_skipped_and_counted() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     for Case {
         what,
         text,
@@ -124,10 +121,7 @@ fn bad_rows_are_reported_with_file_and_line_or_skipped_and_counted() {
 /// fails.
 #[test]
 fn broken_json_lines_are_reported_with_file_and_line_or_skipped_and_counted() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let lines = "{\"team\":\"A\",\"points\":1}\n{\"team\":\"A\",\n\
         restarted\n{\"team\":\"B\",\"points\":2}\n";
     fs::write(cluster.path("in.jsonl"), lines).expect("the test owns it");
@@ -165,10 +159,7 @@ fn broken_json_lines_are_reported_with_file_and_line_or_skipped_and_counted() {
 
 #[test]
 fn empty_shards_are_counted_and_missing_values_are_no_bad_rows() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("shard-1.txt"), "1,2,0\n2,1,1\n").expect("the test owns it");
     fs::write(cluster.path("shard-2.txt"), "").expect("the test owns it");
     fs::write(cluster.path("shard-3.txt"), "\n").expect("the test owns it");
@@ -188,10 +179,7 @@ fn empty_shards_are_counted_and_missing_values_are_no_bad_rows() {
 /// Every round of a training reads the same rows, so every round skips the same ones.
 #[test]
 fn records_that_every_round_skips_count_once_against_the_bound() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("in.txt"), "1,2,0\nx,1,1\n2,1,1\n3,y,0\n").expect("the test owns it");
     let run = [
         "run",

@@ -115,7 +115,7 @@ impl Browser {
 
 #[test]
 fn open_page_of_a_large_job_survives_its_leader_in_a_browser() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     let lines = "a line\n".repeat(10_000);
     fs::write(cluster.path("lines.txt"), lines).expect("the test owns it");
     let job = cluster.submit_line(&[

@@ -73,7 +73,7 @@ fn every_shape_of_dataset_comes_back_as_it_went() {
 
 #[test]
 fn records_are_never_cut_whatever_their_format() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let mut csv = String::from("\u{feff}name,\"the\nremark\"\n");
     for row in 0..500 {
         csv.push_str(&format!(
@@ -116,7 +116,7 @@ fn records_are_never_cut_whatever_their_format() {
 #[test]
 #[ignore = "slow"]
 fn empty_files_and_a_hundred_thousand_small_ones_come_back() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("empty"), "").unwrap();
     cluster.run(&["data", "put", "empty", "empty"]);
     assert_eq!(places(&cluster, "empty").len(), 0);
@@ -146,7 +146,7 @@ fn empty_files_and_a_hundred_thousand_small_ones_come_back() {
 
 #[test]
 fn what_cannot_be_is_refused_by_its_exit_code() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("x.txt"), "x\n").unwrap();
     fs::create_dir(cluster.path("nothing")).unwrap();
     cluster.run(&["data", "put", "x", "x.txt"]);
@@ -193,7 +193,7 @@ fn what_cannot_be_is_refused_by_its_exit_code() {
 
 #[test]
 fn put_that_is_given_up_leaves_nothing() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let text = words::generate(4 * 1024 * 1024, 3);
     let mut put = Piped::start(
         &cluster,
@@ -221,7 +221,7 @@ fn put_that_is_given_up_leaves_nothing() {
 
 #[test]
 fn values_are_written_by_version_or_whatever_there_is() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let version = |args: &[&str]| {
         let output = cluster.vivat(&[&["value", "put"][..], args, &["-o", "json"]].concat());
         assert!(output.status.success(), "{}", describe(&output));

@@ -11,7 +11,7 @@ use crate::datasets::{
     Piped, await_agreement, block_files, copies, differences, put_with_a_break, refused,
     three_workers, worker_id,
 };
-use crate::faults::await_true;
+use crate::faults::{SHAPE, await_true};
 use crate::harness::{Cluster, Extras, Shape, command, describe, parse, words};
 
 /// Damages a block's file.
@@ -46,7 +46,7 @@ fn worker_killed_during_put_costs_no_byte_and_no_copy_for_long() {
 
 #[test]
 fn leader_killed_during_put_is_not_noticed_by_it() {
-    let mut cluster = Cluster::start(three_workers());
+    let mut cluster = Cluster::start(SHAPE);
     let text = words::generate(BYTES, 22);
     let mut kill = None;
     put_with_a_break(&mut cluster, "words", &text, |cluster| {
@@ -61,7 +61,7 @@ fn leader_killed_during_put_is_not_noticed_by_it() {
 
 #[test]
 fn worker_and_leader_killed_during_get_cost_no_byte() {
-    let mut cluster = Cluster::start_with(three_workers(), &Extras::short_lease());
+    let mut cluster = Cluster::start_with(SHAPE, &Extras::short_lease());
     let text = words::generate(2 * BYTES, 23);
     fs::write(cluster.path("words.txt"), &text).unwrap();
     cluster.run(&["data", "put", "words", "words.txt", "--block-size", "3MiB"]);

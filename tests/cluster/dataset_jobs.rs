@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::Value;
 
 use crate::datasets::{await_agreement, copies, places, refused, three_workers};
+use crate::faults::SHAPE;
 use crate::harness::{Cluster, Extras, JobView, Shape, describe, output_bytes, parse, words};
 
 /// Blocks of an input, enough for every worker to have some.
@@ -97,7 +98,7 @@ fn result_is_a_dataset_and_the_next_jobs_input() {
 #[test]
 #[ignore = "slow"]
 fn job_on_datasets_outlives_a_worker_and_the_leader() {
-    let mut cluster = Cluster::start_with(three_workers(), &Extras::short_lease());
+    let mut cluster = Cluster::start_with(SHAPE, &Extras::short_lease());
     let oracle = put_words(&cluster, "words", MANY_BYTES, 32);
     let args = ["word-count", "vivat://words", "--split-size", "16KiB"];
     let job = submit(&cluster, &args);
@@ -168,7 +169,7 @@ fn name_of_a_result_is_taken_once_unless_it_may_be_replaced() {
 
 #[test]
 fn cancelled_job_leaves_no_block_behind() {
-    let mut cluster = Cluster::start(three_workers());
+    let mut cluster = Cluster::start(SHAPE);
     put_words(&cluster, "words", BYTES, 36);
     let held = cluster.hold_maps();
     let job = submit(
@@ -287,7 +288,7 @@ fn index_of(cluster: &mut Cluster, worker: &Value) -> usize {
 
 #[test]
 fn job_waits_for_the_only_worker_that_has_its_input() {
-    let mut cluster = Cluster::start_with(Shape::default(), &Extras::short_lease());
+    let mut cluster = Cluster::start_with(Shape::ONE_MASTER, &Extras::short_lease());
     fs::write(cluster.path("words.txt"), words::generate(200_000, 7)).unwrap();
     let put = ["data", "put", "words", "words.txt", "--replicas", "1"];
     cluster.run(&[&put[..], &["--block-size", "20KiB"]].concat());

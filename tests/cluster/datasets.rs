@@ -12,11 +12,11 @@ use vivat_testkit::files::below;
 use crate::faults::await_true;
 use crate::harness::{Cluster, DEADLINE, Shape, command, describe, parse};
 
-/// Three workers: when one is lost, two copies of every block are still possible.
+/// One master and three workers: when one is lost, two copies of every block are still possible.
 pub fn three_workers() -> Shape {
     Shape {
         workers: 3,
-        ..Shape::default()
+        ..Shape::ONE_MASTER
     }
 }
 

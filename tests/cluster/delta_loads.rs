@@ -155,7 +155,7 @@ fn survive(cases: impl Iterator<Item = (usize, Victim, bool)>) {
         return;
     };
     let mut lake = Lake {
-        cluster: Cluster::start(Shape::default()),
+        cluster: Cluster::start(Shape::ONE_MASTER),
         files: 0,
         defeats: 0,
     };

@@ -250,7 +250,7 @@ fn an_error_with_json_asked_for_is_json() {
 
 #[test]
 fn two_of_three_masters_down_is_temporary_and_over_when_one_returns() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("in.txt", 1024, 5);
     cluster.kill_master(0);
     cluster.kill_master(1);
@@ -310,7 +310,7 @@ fn a_taken_port_is_a_conflict() {
 fn a_second_process_on_the_same_directory_is_a_conflict() {
     let cluster = Cluster::start(Shape {
         workers: 1,
-        ..Shape::default()
+        ..Shape::ONE_MASTER
     });
     let raft = free_address();
     let peers = format!("0={raft}");

@@ -33,7 +33,7 @@ fn cluster(path: Option<&str>, user: Option<u32>) -> Cluster {
         parent: Some("/var/tmp".into()),
         ..Extras::default()
     };
-    let cluster = Cluster::start_with(Shape::default(), &extras);
+    let cluster = Cluster::start_with(Shape::ONE_MASTER, &extras);
     cluster.write_words("words.txt", 16 * 1024, 3);
     cluster
 }
@@ -330,7 +330,7 @@ fn a_worker_that_requires_all_refuses_commands_where_something_is_missing() {
         worker_path: Some(format!("{SYSTEM_PATH}:{}", closed.path().display())),
         ..Extras::default()
     };
-    let cluster = Cluster::start_with(Shape::default(), &extras);
+    let cluster = Cluster::start_with(Shape::ONE_MASTER, &extras);
     let shown = parse(&cluster.vivat(&["node", "show", "worker-1", "-o", "json"]));
     let mut missing = shown["sandbox"]["missing"]
         .as_array()
@@ -361,7 +361,7 @@ fn a_worker_runs_the_programs_that_are_named_and_no_others() {
         worker_args: vec!["--programs=word-count".to_owned()],
         ..Extras::default()
     };
-    let cluster = Cluster::start_with(Shape::default(), &extras);
+    let cluster = Cluster::start_with(Shape::ONE_MASTER, &extras);
     cluster.write_words("words.txt", 16 * 1024, 3);
     let ran = run(&cluster, "out", "cat > /dev/null", &[]);
     assert_eq!(ran.status.code(), Some(6), "{}", describe(&ran));

@@ -42,7 +42,7 @@ pub fn assert_fails(output: &Output, words: &[&str]) {
 
 #[test]
 fn hostile_commands_fail_as_described_and_the_cluster_serves_on() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     cluster.write_words("words.txt", 64 * 1024, 3);
     let mark = format!("mark-{}", std::process::id());
 
@@ -104,7 +104,7 @@ fn hostile_commands_fail_as_described_and_the_cluster_serves_on() {
 
 #[test]
 fn commands_die_with_their_job_and_with_their_worker() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::ONE_MASTER);
     cluster.write_words("words.txt", 64 * 1024, 3);
     let mark = format!("mark-of-{}", std::process::id());
     let script =

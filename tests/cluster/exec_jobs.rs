@@ -91,7 +91,7 @@ fn submit(cluster: &Cluster, mapper: &str, output: &str) -> String {
 
 #[test]
 fn leader_killed_while_commands_run_changes_no_byte_and_loses_no_log() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", 512 * 1024, 7);
     let mapper = r#"mapper=["sh", "-c", "echo said by $mapreduce_task_id >&2;
         exec awk '{ for (i = 1; i <= NF; i++) print $i \"\\t1\" }'"]"#;
@@ -149,7 +149,7 @@ fn leader_killed_while_commands_run_changes_no_byte_and_loses_no_log() {
 
 #[test]
 fn what_a_command_says_that_it_is_doing_is_shown_while_it_runs() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("in.txt"), "one\n").expect("the test owns it");
     let mapper = "mapper=cat; echo reporter:status:half way >&2; sleep 1000";
     let args = ["submit", "exec", "in.txt", "--output", "out"];
@@ -178,7 +178,7 @@ fn what_a_command_says_that_it_is_doing_is_shown_while_it_runs() {
 
 #[test]
 fn side_files_lie_beside_the_commands_wherever_they_come_from() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("in.txt"), "one\n").expect("the test owns it");
     fs::write(cluster.path("here.txt"), "from a file\n").expect("the test owns it");
     fs::write(cluster.path("put.txt"), "from a dataset\n").expect("the test owns it");
@@ -233,7 +233,7 @@ fn command_that_hangs_once_does_not_hold_up_a_run_without_a_cluster() {
 
 #[test]
 fn maps_that_wait_on_workers_do_not_count_as_running() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     cluster.write_words("words.txt", 512 * 1024, 7);
     let id = submit(&cluster, r#"mapper=["sleep", "1000"]"#, "out");
     // Each of the two workers has one slot, and holds another map in advance.
@@ -271,7 +271,7 @@ pub fn write_notes(cluster: &Cluster, files: usize) {
 
 #[test]
 fn command_reads_many_small_files_if_the_job_says_that_it_may() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     write_notes(&cluster, 300);
     let mapper = r#"mapper=["awk", "{ print $1 \"\\t1\" } END { print \"commands\\t1\" }"]"#;
     let reducer = format!("reducer={SUM}");

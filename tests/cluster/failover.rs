@@ -63,7 +63,7 @@ fn assert_outlives_the_leader(mut cluster: Cluster, job: &Job, id: &str, held: H
 
 #[test]
 fn leader_killed_while_maps_run_disturbs_no_task() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", INPUT_BYTES, 1);
     let job = many_maps("out");
     let (id, held) = cluster.submit_amid_maps(&job);
@@ -72,7 +72,7 @@ fn leader_killed_while_maps_run_disturbs_no_task() {
 
 #[test]
 fn leader_killed_while_reduces_run_disturbs_no_task() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", INPUT_BYTES, 2);
     let job = many_reduces("out");
     let (id, held) = cluster.submit_amid_reduces(&job);
@@ -94,7 +94,7 @@ fn longest_run_ms(cluster: &Cluster, id: &str) -> Option<u64> {
 
 #[test]
 fn time_before_a_leaders_death_still_counts_for_attempts_that_run() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", INPUT_BYTES, 5);
     let job = many_maps("out");
     let (id, held) = cluster.submit_amid_maps(&job);
@@ -124,7 +124,7 @@ fn time_before_a_leaders_death_still_counts_for_attempts_that_run() {
 
 #[test]
 fn the_same_key_on_both_sides_of_a_failover_is_one_job() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", INPUT_BYTES, 3);
     let job = Job {
         key: Some("nightly-2026-01-31".to_owned()),
@@ -154,7 +154,7 @@ fn the_same_key_on_both_sides_of_a_failover_is_one_job() {
 
 #[test]
 fn a_key_with_another_specification_is_a_conflict() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     cluster.write_words("words.txt", 16 * 1024, 4);
     let job = Job {
         key: Some("mine".to_owned()),

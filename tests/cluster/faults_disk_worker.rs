@@ -216,10 +216,7 @@ fn job_of_many_reduces() -> Job {
 
 #[test]
 fn segments_damaged_while_they_are_fetched_are_made_again_and_no_others() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     cluster.write_words("words.txt", MIB / 4, 65);
     let job = job_of_many_reduces();
     let (id, held) = cluster.submit_amid_reduces(&job);
@@ -252,10 +249,7 @@ fn segments_damaged_while_they_are_fetched_are_made_again_and_no_others() {
 /// Kills a worker during the reduces, lets `treat` change its disk, and starts it again. The
 /// number of maps that run again must equal what `treat` returns.
 fn reruns_after(treat: impl FnOnce(&Path, &str) -> u64) {
-    let mut cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let mut cluster = Cluster::start(Shape::ONE_MASTER);
     cluster.write_words("words.txt", MIB / 4, 66);
     let job = job_of_many_reduces();
     let (id, held) = cluster.submit_amid_reduces(&job);

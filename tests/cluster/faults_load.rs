@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::faults::{SHAPE, assert_agree, await_true, leader_of};
 use crate::harness::{
-    Cluster, Job, JobView, Process, Setup, assert_same_as_oracle, command, describe, parse,
+    Cluster, Job, JobView, Process, Setup, Shape, assert_same_as_oracle, command, describe, parse,
 };
 use crate::lab_cluster::{FILES, Lab};
 use crate::lab_program::BURN;
@@ -45,8 +45,10 @@ fn slots_of(pid: u32) -> Vec<(bool, i32)> {
 #[test]
 #[ignore = "slow"]
 fn cores_that_are_full_of_tasks_cost_no_election_and_no_worker() {
-    let slots = u32::try_from(FILES / 2).expect("few");
-    let mut lab = Lab::with_slots(slots);
+    let mut lab = Lab::start_with(Shape {
+        slots: FILES / 2,
+        ..Shape::THREE_MASTERS
+    });
     let (_, term) = leader_of(&lab.cluster);
     let id = lab.submit("maps-burn");
     await_true("a map computes", || !lab.marks("map-").is_empty());

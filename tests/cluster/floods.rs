@@ -28,7 +28,7 @@ const FLOODER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 9);
 fn cluster() -> Cluster {
     Cluster::start(Shape {
         workers: 1,
-        ..Shape::default()
+        ..Shape::THREE_MASTERS
     })
 }
 

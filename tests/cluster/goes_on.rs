@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::datasets::three_workers;
+use crate::faults::SHAPE;
 use crate::harness::{Cluster, Extras, Process, QueryProcesses, Shape, command, describe, parse};
 
 const ALONE: Shape = Shape {
@@ -42,7 +42,7 @@ fn far_cluster(shape: Shape) -> Cluster {
 /// S22. The leader offers the dead worker until its lease ends.
 #[test]
 fn blocks_get_two_copies_although_the_chosen_worker_is_dead() {
-    let mut cluster = Cluster::start(three_workers());
+    let mut cluster = Cluster::start(SHAPE);
     cluster.write_words("words.txt", 16 * 1024, 1);
     let kill = cluster.kill_leader();
     cluster.kill_worker(2);
@@ -131,7 +131,7 @@ fn lossy(cluster: &Cluster, line: &str) -> Output {
 
 #[test]
 fn commands_that_lose_every_first_reply_succeed_and_act_once() {
-    let mut cluster = far_cluster(Shape::default());
+    let mut cluster = far_cluster(Shape::THREE_MASTERS);
     let counted = lossy(&cluster, "run word-count in --reducers 1");
     assert_eq!(counted.stdout, b"boat\t1\nrope\t1\nsail\t1\n");
     for line in [

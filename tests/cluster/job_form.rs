@@ -11,7 +11,7 @@ use crate::harness::{Cluster, Shape, describe, output_bytes, parse, vivat};
 const CSV: &str = "team,points\n";
 
 fn cluster() -> Cluster {
-    Cluster::start(Shape::default())
+    Cluster::start(Shape::ONE_MASTER)
 }
 
 fn write(cluster: &Cluster, name: &str, text: &str) {

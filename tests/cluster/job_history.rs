@@ -52,10 +52,7 @@ fn expected(cluster: &Cluster) -> Vec<String> {
 
 #[test]
 fn ended_jobs_are_stored_by_hand_and_queried() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("words.txt"), "one two two\n").expect("the test owns it");
     fs::write(cluster.path("bad.csv"), "team,points\nA,\"ma\nny\"\n").expect("the test owns it");
     for _ in 0..2 {
@@ -165,7 +162,7 @@ fn stored(cluster: &Cluster) -> Vec<String> {
 
 #[test]
 fn old_jobs_move_to_datasets_and_each_is_there_once_although_a_leader_died() {
-    let mut cluster = with_a_short_list(Shape::default());
+    let mut cluster = with_a_short_list(Shape::THREE_MASTERS);
     fs::write(cluster.path("words.txt"), "one two two\n").expect("the test owns it");
     let mut submitted = Vec::new();
     for number in 0..9 {

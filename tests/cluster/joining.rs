@@ -86,7 +86,7 @@ fn worker_without_an_identity_is_told_how_it_gets_one() {
 fn tokens_and_members_outlive_the_leader_and_a_restart_of_all_masters() {
     let mut cluster = Cluster::start(Shape {
         workers: 0,
-        ..Shape::default()
+        ..Shape::THREE_MASTERS
     });
     let tokens = [0, 1].map(|_| token(&cluster, &["--role", "worker"]));
     let kill = cluster.kill_leader();
@@ -207,7 +207,7 @@ fn party_lets_in_whom_it_invited_and_who_knows_its_password() {
 fn person_joins_calls_the_cluster_by_its_name_and_is_refused_at_once_when_revoked() {
     let cluster = Cluster::start(Shape {
         workers: 0,
-        ..Shape::default()
+        ..Shape::THREE_MASTERS
     });
     let token = token(&cluster, &["--role", "client", "--id", "bob"]);
     let home = tempfile::tempdir().expect("a temporary directory");
@@ -471,7 +471,7 @@ fn credit_of(home: &Path, name: &str) -> serde_json::Value {
 fn members_who_are_no_admins_see_what_each_gave_and_used_after_a_failover_too() {
     let no_workers = Shape {
         workers: 0,
-        ..Shape::default()
+        ..Shape::THREE_MASTERS
     };
     let mut cluster = Cluster::start_with(no_workers, &Extras::short_lease());
     cluster.await_status("the newest level", |status| status.level() > 0);

@@ -27,7 +27,7 @@ fn assert_each_ran_once(lab: &Lab, view: &JobView) {
 
 #[test]
 fn word_count_of_a_cluster_is_the_oracles() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     cluster.write_words("words.txt", 512 * 1024, 21);
     let job = Job {
         input: "words.txt".to_owned(),

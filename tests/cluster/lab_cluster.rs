@@ -60,16 +60,17 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// Starts three masters and two workers, and writes the input files.
+    /// Starts one master and two workers, and writes the input files.
     pub fn start() -> Self {
-        Self::with_slots(1)
+        Self::start_with(Shape::ONE_MASTER)
     }
 
-    /// Like [`Self::start`], with this many slots on each worker.
-    pub fn with_slots(slots: u32) -> Self {
+    /// Like [`Self::start`], with the masters and the slots of this shape.
+    pub fn start_with(shape: Shape) -> Self {
+        let slots = u32::try_from(shape.slots).expect("few");
         let cluster = Cluster::start(Shape {
             workers: 0,
-            ..Shape::default()
+            ..shape
         });
         for index in 0..FILES {
             let seed = u64::try_from(index).expect("few");

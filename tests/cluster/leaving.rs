@@ -11,9 +11,9 @@ use crate::harness::{Cluster, DEADLINE, Extras, Shape, assert_same_as_oracle, pa
 pub const COPY_POINT: &str = "segment-copy";
 const LINES: usize = 20_000;
 
-fn start(workers: usize, within: &str) -> Cluster {
+fn start(masters: usize, workers: usize, within: &str) -> Cluster {
     let shape = Shape {
-        masters: 3,
+        masters,
         workers,
         // Two long reduces must leave room for the others.
         slots: 3,
@@ -47,7 +47,7 @@ fn submit_long_reduces(cluster: &Cluster) -> String {
 #[test]
 fn half_of_the_workers_leave_amid_long_reduces_and_nothing_is_lost_or_done_again() {
     // The first two workers have all blocks and segments, and the parts of two reduces.
-    let mut cluster = start(2, "20s");
+    let mut cluster = start(3, 2, "20s");
     let id = submit_long_reduces(&cluster);
     cluster.await_job(&id, "two finished reduces", |it| {
         it.reduce("completed") == 2
@@ -89,7 +89,7 @@ fn half_of_the_workers_leave_amid_long_reduces_and_nothing_is_lost_or_done_again
 
 #[test]
 fn worker_whose_blocks_nobody_can_take_exits_at_its_deadline_and_says_what_is_left() {
-    let mut cluster = start(1, "2s");
+    let mut cluster = start(1, 1, "2s");
     let worker = cluster.worker(0);
     worker.terminate();
     // Far less than a wait without a deadline, and enough for a busy machine.
@@ -102,7 +102,7 @@ fn worker_whose_blocks_nobody_can_take_exits_at_its_deadline_and_says_what_is_le
 
 #[test]
 fn drain_with_a_deadline_ends_while_the_job_still_needs_the_segments() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::ONE_MASTER);
     let job = many_reduces("out");
     let (id, held) = begin_reduces(&cluster, &job, 17);
     let pid = cluster.worker(0).id();

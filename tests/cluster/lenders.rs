@@ -103,7 +103,7 @@ fn worker_carries_no_more_than_its_bandwidth() {
 
 #[test]
 fn process_tells_whoever_has_its_directory_how_it_is() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     let health = |cluster: &Cluster, dir: &str| {
         let output = cluster.vivat(&["health", "--dir", dir]);
         (output.status.code(), describe(&output))
@@ -134,7 +134,7 @@ fn process_tells_whoever_has_its_directory_how_it_is() {
 
 #[test]
 fn leader_steps_down_for_whoever_has_its_directory() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::THREE_MASTERS);
     let before = cluster.await_status("a leader", |status| status.leader().is_some());
     let leader = before.leader().unwrap();
     let dir = format!("master-{leader}");

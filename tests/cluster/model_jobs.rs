@@ -29,7 +29,7 @@ const TRAINING: [&str; 12] = [
     "eta=0.01",
 ];
 
-/// A cluster of three masters, and two workers that follow failpoint orders.
+/// Masters, and two workers that follow failpoint orders.
 struct Bench {
     cluster: Cluster,
     orders: Orders,
@@ -37,10 +37,11 @@ struct Bench {
 }
 
 impl Bench {
-    fn start() -> Self {
+    fn start(masters: usize) -> Self {
         let cluster = Cluster::start(Shape {
+            masters,
             workers: 0,
-            ..Shape::default()
+            slots: 1,
         });
         let orders = Orders::at(&cluster.path("orders"));
         let pair = Pair::start(&cluster, &orders);
@@ -138,7 +139,7 @@ impl Forward {
 /// Kills the leader in the given round, and follows the job to its end. Attempts pause at
 /// `point`, so that there is time for that.
 fn leader_dies(round: u64, point: &str, pauses: usize) {
-    let mut bench = Bench::start();
+    let mut bench = Bench::start(3);
     for _ in 0..pauses {
         bench.orders.add_once(point, "sleep=300");
     }
@@ -181,7 +182,7 @@ fn leader_killed_while_a_round_is_closed_changes_no_bit_of_the_model() {
 #[test]
 #[ignore = "slow"]
 fn workers_killed_in_several_rounds_change_no_bit_of_the_model() {
-    let mut bench = Bench::start();
+    let mut bench = Bench::start(1);
     for point in ["map-done", "part-done", "close-done"] {
         bench.orders.add_once(point, "kill");
     }
@@ -210,7 +211,7 @@ fn workers_killed_in_several_rounds_change_no_bit_of_the_model() {
 
 #[test]
 fn rounds_are_listed_and_drawn_and_the_model_predicts() {
-    let bench = Bench::start();
+    let bench = Bench::start(1);
     let id = bench.submit();
     bench.assert_trained(&id);
     let table = bench.cluster.run(&["job", "curve", &id]);

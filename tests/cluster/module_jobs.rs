@@ -40,7 +40,7 @@ fn workers_that_run_modules_alone_count_words_while_their_leader_dies() {
         worker_args: vec!["--programs=wasm".to_owned(), "--sandbox=require".to_owned()],
         ..Extras::default()
     };
-    let mut cluster = Cluster::start_with(Shape::default(), &extras);
+    let mut cluster = Cluster::start_with(Shape::THREE_MASTERS, &extras);
     cluster.write_words("words.txt", 256 * 1024, 3);
     let counter = Path::new(ROOT).join("data/examples/count-words.wat");
     fs::copy(counter, cluster.path("count.wat")).expect("it is in the checkout");

@@ -135,7 +135,7 @@ fn assert_same(cluster: &Cluster, script: &Script, runner: &str) {
 #[test]
 fn one_reducer_prints_what_the_parts_of_mrjob_have_in_their_order() {
     let Some(python) = python() else { return };
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     for name in ["word_freq", "shares"] {
         assert_same_in_order(&cluster, python, Script::over(name, &TEXTS));
     }
@@ -168,7 +168,7 @@ fn scripts_of_one_step_and_of_several_give_what_mrjob_makes_of_them() {
     if python().is_none() {
         return;
     }
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     for script in [
         Script::over("word_freq", &TEXTS),
         Script::over("top_words", &TEXTS).with(&["--top", "7"]),
@@ -184,7 +184,7 @@ fn commands_filters_and_whole_files_are_read_as_mrjob_reads_them() {
     if python().is_none() {
         return;
     }
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     assert_same(&cluster, &Script::over("commands", &TEXTS), "local");
     assert_same(&cluster, &Script::over("filtered", &TEXTS), "local");
 }
@@ -193,7 +193,7 @@ fn commands_filters_and_whole_files_are_read_as_mrjob_reads_them() {
 #[test]
 fn mapper_of_whole_files_gets_each_file_once() {
     let Some(python) = python() else { return };
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let script = Script::over("file_sizes", &TEXTS);
     assert_same_in_order(&cluster, python, script);
 }
@@ -203,7 +203,7 @@ fn files_and_folders_go_with_the_script_and_its_arguments_name_them_where_tasks_
     if python().is_none() {
         return;
     }
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     const MORE: &str = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/data/examples/mrjob/lib/more.txt"
@@ -220,7 +220,7 @@ fn files_and_folders_go_with_the_script_and_its_arguments_name_them_where_tasks_
 #[test]
 fn values_are_sorted_and_keys_go_where_the_partitioner_says() {
     let Some(python) = python() else { return };
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     assert_same(&cluster, &Script::over("shares", &TEXTS), "inline");
 
     let script = Script::over("by_length", &TEXTS);
@@ -255,7 +255,7 @@ fn counters(output: &Output) -> String {
 #[test]
 fn counters_are_shown_as_mrjob_shows_them() {
     let Some(python) = python() else { return };
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let script = Script::over("counted", &TEXTS);
     let theirs = succeeded("counted", script.by_mrjob(python, "inline"));
     let ours = succeeded("counted", script.by_us(&cluster, python, &[]));
@@ -296,7 +296,7 @@ if __name__ == '__main__':
 #[ignore = "slow"]
 fn empty_parts_counters_below_zero_and_names_of_inputs_are_as_with_mrjob() {
     let Some(python) = python() else { return };
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let sign = "def sign(line):\n    return 1 if line == 'in' else -1\n";
     let texts = [
         ("balance.py", BALANCE),
@@ -351,7 +351,7 @@ fn empty_parts_counters_below_zero_and_names_of_inputs_are_as_with_mrjob() {
 #[test]
 fn reducer_that_stops_reading_early_has_done_its_work() {
     let Some(python) = python() else { return };
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     // More than fits into a pipe.
     let lines: String = (0..200_000)
         .map(|number| format!("{number:07}\n"))
@@ -370,7 +370,7 @@ fn reducer_that_stops_reading_early_has_done_its_work() {
 #[test]
 fn exception_in_a_task_is_shown_with_its_traceback_and_what_was_read() {
     let Some(python) = python() else { return };
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("numbers.txt"), "1\n2\nthree\n").expect("the test writes its input");
     let script = Script::over("fails", &[]).path();
     let python = python.to_string_lossy();
@@ -420,7 +420,7 @@ if __name__ == '__main__':
 #[test]
 fn small_files_share_tasks_and_the_script_sees_each_as_if_it_were_alone() {
     let Some(python) = python() else { return };
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     write_notes(&cluster, 40);
     fs::write(cluster.path("seen.py"), SEEN).expect("the test writes its script");
     let python = python.to_string_lossy();
@@ -523,7 +523,7 @@ fn script_with_files_archives_and_setup_runs_on_workers_of_another_machine() {
         "/data/examples/mrjob/lib/more.txt"
     );
     const SETUP: &str = "mkdir -p made && cp words/more.txt made/";
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     for script in [
         Script::over("stop_words", &TEXTS).with(&["--more", MORE]),
         Script::over("unpacked", &TEXTS),

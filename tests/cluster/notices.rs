@@ -86,7 +86,7 @@ fn job() -> Job {
 #[test]
 fn end_of_a_job_is_reported_under_one_id_although_the_leader_dies() {
     let listener = Listener::start(&["503 Busy", "301 Moved"]);
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", 256 * 1024, 3);
     let id = cluster.submit_with(&job(), &["--notify", &listener.url, "--name", "told"]);
     cluster.await_success(&id);
@@ -137,7 +137,7 @@ fn command_gets_the_event_and_no_access_to_the_worker() {
         worker_args: vec!["--command-network=on".to_owned()],
         ..Extras::default()
     };
-    let cluster = Cluster::start_with(Shape::default(), &extras);
+    let cluster = Cluster::start_with(Shape::ONE_MASTER, &extras);
     cluster.write_words("words.txt", 64 * 1024, 3);
     let to = listener.url.replace("http://", "").replace("/hook", "");
     let script = TELLS
@@ -166,7 +166,7 @@ fn command_gets_the_event_and_no_access_to_the_worker() {
 
 #[test]
 fn command_without_a_network_is_refused_and_the_job_says_so() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     cluster.write_words("words.txt", 64 * 1024, 3);
     let id = cluster.submit_with(&job(), &["--notify", "/bin/cat"]);
     cluster.await_success(&id);

@@ -14,10 +14,7 @@ const MONTHS: [(&str, &str); 3] = [
 
 #[test]
 fn folder_whose_files_have_different_columns_is_one_table() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::create_dir(cluster.path("sales")).expect("the test owns it");
     for (name, text) in MONTHS {
         fs::write(cluster.path("sales").join(name), text).expect("the test owns it");
@@ -70,10 +67,7 @@ fn folder_whose_files_have_different_columns_is_one_table() {
 
 #[test]
 fn parquet_files_with_another_order_of_columns_are_one_table() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     for (name, text) in [("1", "a,b\n1,2\n"), ("2", "b,a\n3,4\n")] {
         fs::write(cluster.path(name), text).expect("the test owns it");
         let output = format!("--output=parts/{name}.parquet");

@@ -7,7 +7,7 @@ use crate::harness::{
 
 /// Starts `submit --wait`, and kills two masters amid the job. Returns their seats too.
 fn wait_without_a_leader(variables: &[(&str, &str)]) -> (Cluster, Process, HeldTasks, [usize; 2]) {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", 64 * 1024, 5);
     let held = cluster.hold_maps();
     let mut submit = command(cluster.dir());

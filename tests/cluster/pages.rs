@@ -58,10 +58,7 @@ fn check_list(ui: &Ui, failed: &str) {
 
 #[test]
 fn pages_show_jobs_and_texts_of_users_stay_texts() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let write = |name: &str, text: &str| fs::write(cluster.path(name), text).expect("ours");
     write("a.txt", "<b>bold</b> \u{1b}[31m word\n");
     let comment = format!("--comment={HOSTILE}");
@@ -197,7 +194,7 @@ impl Events {
 
 #[test]
 fn open_page_tells_that_the_leader_is_gone_and_goes_on_with_the_next_one() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     let ui = Ui::start(&cluster);
     let mut events = Events::open(&ui, "/");
     assert!(events.next("page").contains(" leads in term "));
@@ -225,10 +222,7 @@ fn submit_endless(cluster: &Cluster, says: &str) -> String {
 
 #[test]
 fn open_page_gets_what_is_new_and_not_the_whole_page_again() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let ui = Ui::start(&cluster);
     let mut events = Events::open(&ui, "/jobs");
     let page = events.next("page");
@@ -248,10 +242,7 @@ fn open_page_gets_what_is_new_and_not_the_whole_page_again() {
 
 #[test]
 fn log_of_an_attempt_can_be_read_while_it_runs() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let ui = Ui::start(&cluster);
     let job = submit_endless(&cluster, "echo '<i>half</i> done' >&2");
     let attempt = format!("/attempts/{job}.0.0.map-0.1");
@@ -271,10 +262,7 @@ fn log_of_an_attempt_can_be_read_while_it_runs() {
 
 #[test]
 fn page_of_a_job_adds_later_logs_to_those_that_it_knows() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("a.txt"), "one\n").expect("ours");
     let fails = ["exec", "a.txt", "-pshell=true", "-pmapper=exit 3"];
     let more = ["--output=no", "--max-attempts=1"];
@@ -317,10 +305,7 @@ fn pages_for_other_machines_are_encrypted_and_need_the_password() {
 
 #[test]
 fn run_with_a_page_shows_its_job_meanwhile() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("in.txt"), "one\n").expect("ours");
     let mut run = command(cluster.dir());
     run.args(["run", "exec", "in.txt", "-pshell=true", "--output=out"]);
@@ -425,7 +410,7 @@ fn copy_under_way_is_on_the_pages_and_in_the_lists() {
 
 #[test]
 fn five_questions_are_answered_by_a_page_and_by_a_command() {
-    let mut cluster = Cluster::start_with(Shape::default(), &Extras::short_lease());
+    let mut cluster = Cluster::start_with(Shape::THREE_MASTERS, &Extras::short_lease());
     fs::write(cluster.path("a.txt"), "a needle\n").expect("ours");
     let job = submit(
         &cluster,

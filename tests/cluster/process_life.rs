@@ -29,7 +29,7 @@ fn job_of_many_maps() -> Job {
 
 #[test]
 fn a_paused_leader_is_replaced_and_follows_when_it_wakes() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", INPUT_BYTES, 21);
     let job = job_of_many_maps();
     let (id, held) = cluster.submit_amid_maps(&job);
@@ -58,7 +58,7 @@ fn a_paused_leader_is_replaced_and_follows_when_it_wakes() {
 
 #[test]
 fn a_worker_that_returns_with_its_disk_keeps_its_finished_maps() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::ONE_MASTER);
     cluster.write_words("words.txt", INPUT_BYTES, 22);
     let job = job_of_many_maps();
     let (id, held) = cluster.submit_amid_maps(&job);
@@ -74,7 +74,7 @@ fn a_worker_that_returns_with_its_disk_keeps_its_finished_maps() {
 
 #[test]
 fn a_master_that_was_killed_catches_up_by_its_own_disk_and_its_peers() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.kill_master(1);
     cluster.assert_serves_another_job();
     cluster.restart_master(1);
@@ -83,7 +83,7 @@ fn a_master_that_was_killed_catches_up_by_its_own_disk_and_its_peers() {
 
 #[test]
 fn all_masters_killed_at_once_lose_no_job() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", INPUT_BYTES, 23);
     let job = job_of_many_maps();
     let (id, held) = cluster.submit_amid_maps(&job);
@@ -113,7 +113,7 @@ fn all_masters_killed_at_once_lose_no_job() {
 
 #[test]
 fn a_process_asked_to_end_ends_in_time_and_without_an_error() {
-    let mut cluster = Cluster::start(Shape::default());
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     for role in ["worker", "master"] {
         let process = match role {
             "worker" => cluster.worker(0),

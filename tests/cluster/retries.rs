@@ -14,18 +14,18 @@ use crate::harness::{
 
 /// One slot, so that tasks end in a known order.
 const ONE_SLOT: Shape = Shape {
-    masters: 3,
+    masters: 1,
     workers: 1,
     slots: 1,
 };
 
 /// A command has a `/tmp` of its own, where it would never see the file `gate`.
-fn start_outside_tmp() -> Cluster {
+fn start_outside_tmp(shape: Shape) -> Cluster {
     let extras = Extras {
         parent: Some("/var/tmp".into()),
         ..Extras::default()
     };
-    Cluster::start_with(Shape::default(), &extras)
+    Cluster::start_with(shape, &extras)
 }
 
 /// Submits a job with two steps: the first counts words, and the second copies the counts.
@@ -100,7 +100,7 @@ fn assert_mended(cluster: &Cluster, id: &str, failed: &JobView) {
 
 #[test]
 fn a_retried_job_goes_on_with_the_step_that_failed() {
-    let cluster = start_outside_tmp();
+    let cluster = start_outside_tmp(Shape::ONE_MASTER);
     let id = submit(&cluster);
     let failed = await_failure(&cluster, &id);
     assert_eq!(failed.0["step"], 1, "{}", failed.0);
@@ -120,7 +120,7 @@ fn a_retried_job_goes_on_with_the_step_that_failed() {
 
 #[test]
 fn a_retry_outlives_the_leader_and_counts_once_under_its_key() {
-    let mut cluster = start_outside_tmp();
+    let mut cluster = start_outside_tmp(Shape::THREE_MASTERS);
     let id = submit(&cluster);
     let failed = await_failure(&cluster, &id);
     fs::write(cluster.path("gate"), "").expect("the test owns it");
@@ -163,7 +163,10 @@ fn retry(cluster: &Cluster, id: &str, failed: &JobView) -> (String, u64) {
 
 #[test]
 fn after_one_failure_among_a_thousand_maps_a_retry_runs_one_map() {
-    let mut cluster = Cluster::start(ONE_SLOT);
+    let mut cluster = Cluster::start(Shape {
+        masters: 3,
+        ..ONE_SLOT
+    });
     let (job, id, failed) = fail_by(&cluster, 1_000, "map-done error 999");
     assert_eq!(failed.0["tasks_kept"], 999, "{}", failed.0);
     // The cause is often mended by a restart. The leader's death must not matter either.
@@ -237,7 +240,7 @@ fn retry_begins_anew_and_says_so_if_the_input_has_changed() {
 
 #[test]
 fn retry_goes_back_to_the_first_step_if_a_script_has_changed() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let write = |name: &str, text: &str| fs::write(cluster.path(name), text).expect("it owns it");
     write("in.txt", "a\n");
     write("step.sh", "sed s/$/-old/ | grep -v old-old\n");

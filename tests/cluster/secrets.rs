@@ -30,7 +30,7 @@ fn secrets_of(cluster: &Cluster) -> Vec<String> {
 #[test]
 fn keys_are_in_no_log_no_command_line_and_no_other_file() {
     let mut cluster = Cluster::start_with(
-        Shape::default(),
+        Shape::THREE_MASTERS,
         &Extras {
             worker_log: Some("debug,h2=info,hyper=info".to_owned()),
             ..Extras::default()
@@ -82,7 +82,7 @@ fn keys_are_in_no_log_no_command_line_and_no_other_file() {
 /// the same user. A job must not give them to its submitter.
 #[test]
 fn no_job_reads_keys_on_the_machine_that_runs_it() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let input = |key: &str| vec![key.to_owned()];
     let side = |key: &str| {
         cluster.write_words("words.txt", 1024, 3);

@@ -21,7 +21,7 @@ const INPUT_BYTES: usize = MAPS * 32 * 1024 - 1024;
 /// How many maps of a step are done while the others are held.
 const MAPS_DONE: usize = 3;
 
-/// A cluster of three masters, and two workers that follow failpoint orders.
+/// Masters, and two workers that follow failpoint orders.
 struct Bench {
     cluster: Cluster,
     orders: Orders,
@@ -29,10 +29,11 @@ struct Bench {
 }
 
 impl Bench {
-    fn start() -> Self {
+    fn start(masters: usize) -> Self {
         let cluster = Cluster::start(Shape {
+            masters,
             workers: 0,
-            ..Shape::default()
+            slots: 1,
         });
         let orders = Orders::at(&cluster.path("orders"));
         let pair = Pair::start(&cluster, &orders);
@@ -104,7 +105,7 @@ fn hold_maps_of(step: u64) -> Vec<String> {
 }
 
 fn leader_dies_in(step: u64, phase: &'static str) {
-    let mut bench = Bench::start();
+    let mut bench = Bench::start(3);
     // The phase lasts until the leader is dead.
     match phase {
         "close" => bench.orders.give(&["close-done wait"]),
@@ -150,7 +151,7 @@ fn leader_killed_while_a_sort_reduces_disturbs_no_task() {
 }
 
 fn worker_dies_at(point: &'static str, step: u64, phase: &'static str) {
-    let mut bench = Bench::start();
+    let mut bench = Bench::start(1);
     match step {
         0 => bench.orders.add_once(point, "kill"),
         _ => bench.orders.give(&hold_maps_of(step)),
@@ -195,7 +196,7 @@ fn worker_killed_while_a_sort_reduces_costs_nothing_of_the_result() {
 /// failpoint at which a worker stores its copy of them proves that.
 #[test]
 fn an_error_a_panic_a_death_and_a_pause_at_the_ends_of_rounds_cost_nothing_of_the_result() {
-    let mut bench = Bench::start();
+    let mut bench = Bench::start(1);
     let words = bench.cluster.path("words.txt");
     let text = fs::read_to_string(&words).expect("the test wrote it");
     let lines: Vec<&str> = text.lines().collect();

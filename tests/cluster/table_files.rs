@@ -9,13 +9,6 @@ use crate::harness::{Cluster, Shape};
 use crate::reading::gzip;
 use crate::table_jobs::serve;
 
-fn one_master() -> Cluster {
-    Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    })
-}
-
 const SALES: &str = "city,price\nOslo,3\nRome,20\nOslo,4\n";
 const SUMS: [&str; 6] = [
     "-p",
@@ -40,7 +33,7 @@ fn submit(cluster: &Cluster, args: &[&str]) -> String {
 
 #[test]
 fn table_that_a_job_made_is_fetched_as_json_lines_and_as_parquet() {
-    let cluster = one_master();
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("sales.csv"), SALES).expect("the test owns it");
     let sums = [&["group-by", "sales.csv"][..], &SUMS].concat();
     let as_json = ["--output-format", "jsonl"];
@@ -67,7 +60,7 @@ fn table_that_a_job_made_is_fetched_as_json_lines_and_as_parquet() {
 
 #[test]
 fn programs_over_typed_tables_are_queries_unless_they_need_rows_of_text() {
-    let cluster = one_master();
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let lines = "{\"city\":\"Oslo\",\"price\":3,\"id\":\"07\"}\n{\"city\":\"Oslo\",\"price\":4}\n";
     fs::write(cluster.path("sales.jsonl"), lines).expect("the test owns it");
     let sums = [&["group-by", "sales.jsonl"][..], &SUMS[..4]].concat();
@@ -89,7 +82,7 @@ fn programs_over_typed_tables_are_queries_unless_they_need_rows_of_text() {
 
 #[test]
 fn command_gets_the_path_of_each_whole_file() {
-    let cluster = one_master();
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("sales.csv"), SALES).expect("the test owns it");
     let raw = [
         "--format=whole-file",
@@ -104,7 +97,7 @@ fn command_gets_the_path_of_each_whole_file() {
 
 #[test]
 fn centroids_of_lines_are_written_in_each_format() {
-    let cluster = one_master();
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("points.txt"), "1 2\n3 2\n").expect("the test owns it");
     let centroids = ["run", "k-means", "points.txt", "-p", "k=1"];
     let found = cluster.run(&[&centroids[..], &["--output-format", "jsonl"]].concat());
@@ -114,7 +107,7 @@ fn centroids_of_lines_are_written_in_each_format() {
 
 #[test]
 fn results_and_datasets_that_are_no_tables_are_not_converted() {
-    let cluster = one_master();
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("sales.csv"), SALES).expect("the test owns it");
     let count = ["word-count", "sales.csv", "--output", "vivat://words"];
     let job = submit(&cluster, &count);
@@ -143,7 +136,7 @@ fn description(cluster: &Cluster, input: &str) -> Value {
 
 #[test]
 fn results_datasets_and_urls_are_described_with_all_their_rows() {
-    let cluster = one_master();
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("sales.csv"), SALES).expect("the test owns it");
     fs::write(cluster.path("words.txt"), "boat rope\nboat\n").expect("the test owns it");
     let packed = gzip(SALES.as_bytes());

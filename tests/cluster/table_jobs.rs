@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::thread;
 
 use crate::datasets::{refused, three_workers};
+use crate::faults::SHAPE;
 use crate::harness::{Cluster, Extras, JobView, Shape};
 
 /// A table with quoted fields. `line_end` is also put into its fields: a line end or a space.
@@ -195,7 +196,7 @@ fn dataset_with_semicolons_is_divided_and_its_bad_record_has_its_line() {
 
 #[test]
 fn regression_outlives_a_worker_and_the_leader_to_the_last_bit() {
-    let mut cluster = Cluster::start_with(three_workers(), &Extras::short_lease());
+    let mut cluster = Cluster::start_with(SHAPE, &Extras::short_lease());
     fs::write(cluster.path("rows.csv"), table(10_000, "\n")).expect("the test owns it");
     let expected = sequential(&cluster, "linear-regression", "rows.csv", &FIT);
     put(&cluster, "rows", "rows.csv", "csv", "8KiB");
@@ -222,10 +223,7 @@ fn regression_outlives_a_worker_and_the_leader_to_the_last_bit() {
 
 #[test]
 fn csv_at_a_url_is_one_split_unless_no_field_holds_a_line_end() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     for (line_end, flag, maps) in [
         ("\n", "multiline=true", 1..2),
         (" ", "multiline=false", 10..99),
@@ -303,10 +301,7 @@ fn answer(mut stream: &TcpStream, content: &[u8]) -> Option<()> {
 
 #[test]
 fn a_category_that_the_model_has_never_seen_is_told_or_has_no_prediction() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let seen = "team,minutes,points\nA,1,2\nB,2,5\nA,3,6\nB,5,11\n";
     fs::write(cluster.path("seen.csv"), seen).expect("the test owns it");
     let unseen = "points,minutes,team\n1,10,A\n2,,A\n3,10,\"C\nD\"\n4,10, B \n";
@@ -350,10 +345,7 @@ fn a_category_that_the_model_has_never_seen_is_told_or_has_no_prediction() {
 
 #[test]
 fn files_that_are_empty_or_have_a_header_alone_are_told_apart() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("empty.csv"), "").expect("the test owns it");
     fs::write(cluster.path("header.csv"), "team,points,minutes").expect("the test owns it");
     let group = ["run", "group-by", "--format", "csv", "-p", "key=team"];

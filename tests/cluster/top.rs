@@ -11,10 +11,7 @@ const LEAVE: &str = "\u{1b}[?1049l";
 
 #[test]
 fn top_shows_changes_and_leaves_the_terminal_as_it_was() {
-    let cluster = Cluster::start(Shape {
-        masters: 1,
-        ..Shape::default()
-    });
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("a.txt"), "one\n").expect("the test owns it");
     for (ended_before, key) in [(0, "q"), (1, CTRL_C)] {
         let mut terminal = Terminal::start(&cluster, &["top", "--every=100ms"]);

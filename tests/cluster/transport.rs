@@ -310,7 +310,7 @@ fn certificates_are_renewed_while_masters_and_workers_run() {
     let cluster = Cluster::start_with(
         Shape {
             workers: 1,
-            ..Shape::default()
+            ..Shape::THREE_MASTERS
         },
         &Extras {
             master_args: vec!["--certificate-life".to_owned(), "6s".to_owned()],
@@ -355,10 +355,7 @@ fn certificates_are_renewed_while_masters_and_workers_run() {
 #[test]
 fn cluster_without_identities_serves_on_loopback() {
     let cluster = Cluster::start_as(&crate::harness::Setup {
-        shape: Shape {
-            masters: 1,
-            ..Shape::default()
-        },
+        shape: Shape::ONE_MASTER,
         plain: true,
         ..crate::harness::Setup::default()
     });

@@ -7,7 +7,8 @@
 use std::fs;
 use std::path::Path;
 
-use crate::faults::{SHAPE, assert_none_failed, await_true, begin_reduces, many_reduces};
+use crate::datasets::three_workers;
+use crate::faults::{assert_none_failed, await_true, begin_reduces, many_reduces};
 use crate::harness::{Cluster, Extras, Job, Shape, assert_same_as_oracle};
 
 /// How many segment files of finished maps are on a worker's disk.
@@ -25,7 +26,7 @@ fn segments_of(worker_dir: &Path, job: &str) -> u64 {
 
 #[test]
 fn worker_killed_with_finished_maps_costs_exactly_those_maps() {
-    let mut cluster = Cluster::start_with(Shape::default(), &Extras::short_lease());
+    let mut cluster = Cluster::start_with(Shape::ONE_MASTER, &Extras::short_lease());
     cluster.write_words("words.txt", 128 * 1024 - 2 * 1024, 11);
     let job = Job {
         input: "words.txt".to_owned(),
@@ -78,21 +79,16 @@ fn workers_that_restart_in_turn_repeat_no_finished_map() {
         settings: vec![("VIVAT_LEASE_MS", 120_000)],
         ..Extras::default()
     };
-    let mut cluster = Cluster::start_with(SHAPE, &extras);
+    let mut cluster = Cluster::start_with(three_workers(), &extras);
     let job = many_reduces("out");
     let (id, held) = begin_reduces(&cluster, &job, 13);
-    for index in 0..SHAPE.workers {
+    for index in 0..three_workers().workers {
         cluster.kill_worker(index);
         if index == 0 {
             // The next reduces of worker 1 miss segments, and the leader probes in vain.
             held.release_worker(1);
             await_true("a probe without an answer", || {
-                (0..3).any(|seat| {
-                    cluster
-                        .master(seat)
-                        .log()
-                        .contains("holder does not answer")
-                })
+                cluster.master(0).log().contains("holder does not answer")
             });
         }
         held.release_worker(index);
@@ -115,7 +111,7 @@ fn workers_that_restart_in_turn_repeat_no_finished_map() {
 fn a_job_without_workers_waits_visibly_and_runs_when_one_comes() {
     let mut cluster = Cluster::start(Shape {
         workers: 0,
-        ..Shape::default()
+        ..Shape::ONE_MASTER
     });
     cluster.write_words("words.txt", 64 * 1024, 12);
     let job = Job {

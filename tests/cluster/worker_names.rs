@@ -27,7 +27,7 @@ fn label(id: &str, name: &str) -> String {
 
 #[test]
 fn lists_name_the_machine_and_json_has_the_name_beside_the_id() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     fs::write(cluster.path("a.txt"), "a b\n").expect("the test owns it");
     let run = |args: &[&str]| describe(&cluster.vivat(args));
     run(&["data", "put", "books", "a.txt"]);
@@ -70,7 +70,7 @@ fn lists_name_the_machine_and_json_has_the_name_beside_the_id() {
 
 #[test]
 fn worker_is_found_by_its_name_and_a_name_like_another_id_is_pointed_out() {
-    let cluster = Cluster::start(Shape::default());
+    let cluster = Cluster::start(Shape::ONE_MASTER);
     let names = names(&cluster);
     for (id, name) in &names {
         for typed in [id.clone(), format!("worker/{name}")] {

@@ -73,13 +73,25 @@ pub struct Shape {
     pub slots: usize,
 }
 
+impl Shape {
+    /// The shape for most tests. Each further master costs processor time for as long as it runs.
+    pub const ONE_MASTER: Self = Self {
+        masters: 1,
+        workers: 2,
+        slots: 1,
+    };
+
+    /// For tests in which a master fails, or which look at elections or replication.
+    pub const THREE_MASTERS: Self = Self {
+        masters: 3,
+        ..Self::ONE_MASTER
+    };
+}
+
+/// What users deploy, and so what benchmarks and upgrades use.
 impl Default for Shape {
     fn default() -> Self {
-        Self {
-            masters: 3,
-            workers: 2,
-            slots: 1,
-        }
+        Self::THREE_MASTERS
     }
 }
 
