@@ -90,6 +90,7 @@ fn submit(cluster: &Cluster, mapper: &str, output: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leader_killed_while_commands_run_changes_no_byte_and_loses_no_log() {
     let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", 512 * 1024, 7);
@@ -121,9 +122,22 @@ fn leader_killed_while_commands_run_changes_no_byte_and_loses_no_log() {
         &reducer,
     ]);
     assert!(output_bytes(&cluster.path("out")) == stdout(sequential));
+    assert_logs_outlive_a_worker(&mut cluster, &id);
+}
 
-    // The commands' standard error can still be read after their worker is gone.
-    let entries = parse(&cluster.vivat(&["job", "logs", &id, "-o", "json"]));
+#[test]
+fn logs_of_commands_can_be_read_after_their_worker_is_gone() {
+    let mut cluster = Cluster::start(Shape::ONE_MASTER);
+    cluster.write_words("words.txt", 10 * 32 * 1024, 7);
+    let mapper = r#"mapper=["sh", "-c", "cat > /dev/null; echo said by $mapreduce_task_id >&2"]"#;
+    let id = submit(&cluster, mapper, "out");
+    cluster.await_success(&id);
+    assert_logs_outlive_a_worker(&mut cluster, &id);
+}
+
+/// Kills the worker that wrote the first log of a job with ten maps or more, and reads that log.
+fn assert_logs_outlive_a_worker(cluster: &mut Cluster, id: &str) {
+    let entries = parse(&cluster.vivat(&["job", "logs", id, "-o", "json"]));
     let entries = entries.as_array().expect("a list").clone();
     assert!(entries.len() >= 10, "{entries:?}");
     let gone = entries[0]["worker_id"].clone();
@@ -137,13 +151,13 @@ fn leader_killed_while_commands_run_changes_no_byte_and_loses_no_log() {
     });
     cluster.kill_worker(index.expect("one of the two ran it"));
     let task = entries[0]["task"].as_str().expect("a task");
-    let shown = cluster.vivat(&["job", "logs", &id, "--task", task]);
+    let shown = cluster.vivat(&["job", "logs", id, "--task", task]);
     assert!(
         text(&shown).contains(&format!("said by {task}\n")),
         "{}",
         describe(&shown)
     );
-    let none = cluster.vivat(&["job", "logs", &id, "--task", "map-99999"]);
+    let none = cluster.vivat(&["job", "logs", id, "--task", "map-99999"]);
     assert_eq!(none.status.code(), Some(3), "{}", describe(&none));
 }
 

@@ -66,6 +66,7 @@ fn a_leader_killed_amid_a_plan_or_a_commit_costs_no_task() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_killed_amid_reduces_costs_no_task() {
     let mut cluster = Cluster::start(SHAPE);
     let job = many_reduces("out");

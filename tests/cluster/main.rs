@@ -30,6 +30,7 @@ mod exec_contained;
 mod exec_hostile;
 mod exec_jobs;
 mod failover;
+mod failover_steps;
 mod faults;
 mod faults_disk_master;
 mod faults_disk_worker;

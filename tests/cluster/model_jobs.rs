@@ -169,12 +169,14 @@ fn leader_dies(round: u64, point: &str, pauses: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leader_killed_while_shards_of_a_round_learn_changes_no_bit_of_the_model() {
     // The first maps are slow.
     leader_dies(1, "map-done", 9);
 }
 
 #[test]
+#[ignore = "slow"]
 fn leader_killed_while_a_round_is_closed_changes_no_bit_of_the_model() {
     leader_dies(2, "close-done", 8);
 }

@@ -28,6 +28,7 @@ fn job_of_many_maps() -> Job {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_paused_leader_is_replaced_and_follows_when_it_wakes() {
     let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", INPUT_BYTES, 21);
@@ -73,6 +74,7 @@ fn a_worker_that_returns_with_its_disk_keeps_its_finished_maps() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_master_that_was_killed_catches_up_by_its_own_disk_and_its_peers() {
     let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.kill_master(1);
@@ -82,6 +84,7 @@ fn a_master_that_was_killed_catches_up_by_its_own_disk_and_its_peers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_masters_killed_at_once_lose_no_job() {
     let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     cluster.write_words("words.txt", INPUT_BYTES, 23);

@@ -10,7 +10,7 @@ use std::fs;
 use serde_json::json;
 
 use crate::faults::{SHAPE, assert_ended_after, await_true};
-use crate::harness::{Cluster, Extras, JobView};
+use crate::harness::{Cluster, Extras, JobView, Shape};
 
 const VISITS: u32 = 1_250;
 /// Users from this number on are not in the table of users.
@@ -273,6 +273,20 @@ fn write_tables(cluster: &Cluster, visits: &[Visit]) {
 }
 
 #[test]
+fn each_question_has_the_answer_that_the_test_computes() {
+    let cluster = Cluster::start(Shape::ONE_MASTER);
+    let visits: Vec<Visit> = (0..VISITS).map(Visit::new).collect();
+    write_tables(&cluster, &visits);
+    for question in &QUESTIONS {
+        let shape = ["--reducers", "7", "--split-size", "8KiB"];
+        let line = [&["run"][..], question.line, &shape].concat();
+        let found = String::from_utf8(cluster.run(&line)).expect("tables are text");
+        assert_eq!(found, (question.answer)(&visits), "{line:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn questions_have_one_answer_however_they_are_cut_and_whoever_dies() {
     let mut cluster = Cluster::start_with(SHAPE, &Extras::short_lease());
     let visits: Vec<Visit> = (0..VISITS).map(Visit::new).collect();

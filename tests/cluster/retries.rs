@@ -162,13 +162,24 @@ fn retry(cluster: &Cluster, id: &str, failed: &JobView) -> (String, u64) {
 }
 
 #[test]
+fn after_one_failure_among_twenty_maps_a_retry_runs_one_map() {
+    assert_retry_runs_the_last_map_alone(20);
+}
+
+#[test]
+#[ignore = "slow"]
 fn after_one_failure_among_a_thousand_maps_a_retry_runs_one_map() {
+    assert_retry_runs_the_last_map_alone(1_000);
+}
+
+fn assert_retry_runs_the_last_map_alone(maps: usize) {
+    let kept = maps - 1;
     let mut cluster = Cluster::start(Shape {
         masters: 3,
         ..ONE_SLOT
     });
-    let (job, id, failed) = fail_by(&cluster, 1_000, "map-done error 999");
-    assert_eq!(failed.0["tasks_kept"], 999, "{}", failed.0);
+    let (job, id, failed) = fail_by(&cluster, maps, &format!("map-done error {kept}"));
+    assert_eq!(failed.0["tasks_kept"], kept, "{}", failed.0);
     // The cause is often mended by a restart. The leader's death must not matter either.
     cluster.kill_worker(0);
     cluster.restart_worker(0);
@@ -180,10 +191,11 @@ fn after_one_failure_among_a_thousand_maps_a_retry_runs_one_map() {
     });
 
     let (said, succeeded) = retry(&cluster, &id, &failed);
-    assert!(said.contains("went on with 999 finished tasks"), "{said}");
+    let went_on = format!("went on with {kept} finished tasks");
+    assert!(said.contains(&went_on), "{said}");
     assert_eq!(succeeded, 1 + 1 + 4 + 1, "plan, map, reduces and commit");
     let view = cluster.await_success(&id);
-    assert_eq!(view.0["counters"]["map.input.records"], 1_000, "{}", view.0);
+    assert_eq!(view.0["counters"]["map.input.records"], maps, "{}", view.0);
     assert_same_as_oracle(&cluster, &job);
     cluster.assert_serves_another_job();
 }

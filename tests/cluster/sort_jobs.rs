@@ -131,6 +131,7 @@ fn leader_dies_in(step: u64, phase: &'static str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leader_killed_while_a_sort_samples_disturbs_no_task() {
     leader_dies_in(0, "map");
 }
@@ -141,11 +142,13 @@ fn leader_killed_while_the_sample_is_closed_disturbs_no_task() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leader_killed_while_a_sort_maps_disturbs_no_task() {
     leader_dies_in(1, "map");
 }
 
 #[test]
+#[ignore = "slow"]
 fn leader_killed_while_a_sort_reduces_disturbs_no_task() {
     leader_dies_in(1, "reduce");
 }

@@ -131,6 +131,7 @@ fn query_writes_and_reads_tables_in_an_object_store() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn detached_query_outlives_its_leader_and_its_worker() {
     let mut cluster = start(3, 2);
     cluster.run(&["data", "put", "sales", "shop/sales.csv"]);

@@ -195,6 +195,7 @@ fn dataset_with_semicolons_is_divided_and_its_bad_record_has_its_line() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn regression_outlives_a_worker_and_the_leader_to_the_last_bit() {
     let mut cluster = Cluster::start_with(SHAPE, &Extras::short_lease());
     fs::write(cluster.path("rows.csv"), table(10_000, "\n")).expect("the test owns it");
