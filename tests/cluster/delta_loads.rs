@@ -107,8 +107,10 @@ impl Lake {
             .env("VIVAT_CLUSTER", self.cluster.addresses());
         let mut client = Process::spawn("the client", line, &self.cluster.path("client.log"));
         let held = || orders.iter().position(|orders| orders.is_struck(point));
-        await_true(point, || held().is_some());
-        let held = held().expect("it was awaited");
+        await_true(point, || held().is_some() || client.exit_status().is_some());
+        let Some(held) = held() else {
+            panic!("the client ended before {point}: {}", client.log_tail());
+        };
 
         self.add_file();
         if has_rival {
