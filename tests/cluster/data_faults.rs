@@ -11,7 +11,7 @@ use crate::datasets::{
     Piped, await_agreement, block_files, copies, differences, put_with_a_break, refused,
     three_workers, worker_id,
 };
-use crate::faults::{SHAPE, await_true};
+use crate::faults::{SHAPE, poll_until};
 use crate::harness::{Cluster, Extras, Shape, command, describe, parse, words};
 
 /// Damages a block's file.
@@ -213,7 +213,7 @@ fn block_that_is_damaged_everywhere_is_named_and_its_bytes_are_not_served() {
         "what was printed is not the beginning of the text"
     );
     assert!(output.stdout.len() < text.len());
-    await_true("the block counts as lost", || {
+    poll_until(&cluster, "the block counts as lost", || {
         differences(&cluster).contains(&"lost".to_owned())
     });
     refused(&cluster, 1, &["data", "get", "words", "out"]);

@@ -42,6 +42,11 @@ pub fn many_reduces(output: &str) -> Job {
     }
 }
 
+/// Like [`await_true`], with longer pauses, for a `look` that starts the binary.
+pub fn poll_until(cluster: &Cluster, what: &str, look: impl Fn() -> bool) {
+    cluster.poll(what, || Some(look()), |is_true| *is_true);
+}
+
 /// Polls until `look` returns true, and fails at the deadline.
 pub fn await_true(what: &str, mut look: impl FnMut() -> bool) {
     let deadline = Instant::now() + DEADLINE;
@@ -138,7 +143,7 @@ pub fn assert_sound(cluster: &Cluster) {
 
 /// Checks that all masters answer and that the same log gave them the same state (S8).
 pub fn assert_agree(cluster: &Cluster) {
-    await_true("all masters compared by `cluster check`", || {
+    poll_until(cluster, "all masters compared by `cluster check`", || {
         let output = cluster.vivat(&["cluster", "check", "-o", "json"]);
         let code = output.status.code();
         assert_ne!(code, Some(EXIT_DIFFERENT), "S8: {}", describe(&output));

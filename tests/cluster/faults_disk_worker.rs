@@ -146,10 +146,9 @@ fn a_job_too_large_for_the_only_workers_disk_fails_and_the_next_one_runs() {
     // Checked during the whole job: free space never falls below the reserve of 1 %, except
     // for a few small files.
     let mut least_free = u64::MAX;
-    await_true("the job's end", || {
+    cluster.await_job_end_while(&id, || {
         let free = statvfs(disk.path()).expect("it is mounted");
         least_free = least_free.min(free.f_bavail * free.f_frsize);
-        cluster.show(&id).is_some_and(|view| view.is_final())
     });
     assert!(least_free >= 32 * 1024, "{least_free} bytes were left");
     let place = dir.to_string_lossy();

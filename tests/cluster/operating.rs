@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use vivat_identity::Dialled;
 use vivat_testkit::small_disk::SmallDisk;
 
-use crate::faults::await_true;
+use crate::faults::{await_true, poll_until};
 use crate::harness::{Cluster, Extras, Process, Shape, command, describe, parse, vivat};
 
 fn start(masters: usize, flags: &[&str]) -> Cluster {
@@ -137,7 +137,7 @@ fn a_worker_waits_for_the_party_and_renews_a_key_that_masters_did_not_see_join()
         worker.log().contains("the cluster has no party")
     });
     cluster.run(&["cluster", "party", "set", "--password-file=password"]);
-    await_true("it works", || {
+    poll_until(&cluster, "it works", || {
         cluster.vivat(&["health", "--dir=w"]).status.success()
     });
     worker.kill();
@@ -174,9 +174,9 @@ fn a_disk_that_others_have_filled_is_shown_and_gets_no_tasks() {
     let dir = format!("--dir={}", disk.path().display());
     let _worker = spawn(&cluster, "small", &["worker", &dir, "--slots=4"]);
     let is_healthy = || cluster.vivat(&["health", &dir]).status.success();
-    await_true("it works", is_healthy);
+    poll_until(&cluster, "it works", is_healthy);
     disk.fill().unwrap();
-    await_true("it is shown", || {
+    poll_until(&cluster, "it is shown", || {
         describe(&cluster.vivat(&["node", "list", "-o=wide"])).contains(", full")
     });
     assert!(!is_healthy());

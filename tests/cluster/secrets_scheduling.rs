@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::each::write;
 use crate::each_cluster::{run, start};
-use crate::faults::await_true;
+use crate::faults::{await_true, poll_until};
 use crate::harness::{Cluster, Process, command, describe, parse};
 use crate::owners::write_identity;
 
@@ -17,7 +17,7 @@ fn give_secret_to(cluster: &Cluster, owner: &str) {
     let text = format!("owners = ['{owner}']\n[env]\nTOKEN = 'hunter2'\n");
     write(cluster.dir(), "next", text);
     fs::rename(cluster.path("next"), cluster.path("keys/api.toml")).expect("the test owns it");
-    await_true("the secret is announced", || {
+    poll_until(cluster, "the secret is announced", || {
         let line = format!("node show worker-2 --identity {owner} -o json");
         let shown = cluster.vivat(&line.split(' ').collect::<Vec<_>>());
         shown.status.success() && parse(&shown)["secrets"]["usable"] == json!(["api"])
@@ -69,12 +69,12 @@ fn job_waits_whenever_no_worker_has_its_secret_for_its_owner_and_loses_no_attemp
 
     // The secret goes while one input runs, and others wait on the worker.
     give_secret_to(&cluster, "alice");
-    await_true("a command runs", || {
+    poll_until(&cluster, "a command runs", || {
         as_alice("job logs job-1").contains("begun")
     });
     give_secret_to(&cluster, "bob");
     write(cluster.dir(), "gate/open", "");
-    await_true("the worker holds nothing", || {
+    poll_until(&cluster, "the worker holds nothing", || {
         as_admin("node show worker-2")["attempts_held"] == 0
     });
     assert_says("job why job-1", "WAITING_FOR_SECRETS");

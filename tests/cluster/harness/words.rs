@@ -1,7 +1,6 @@
 //! Input for word counts, and the test's own word count to check results.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 /// Words of several alphabets. Earlier ones are drawn more often.
 const STEMS: [&str; 16] = [
@@ -35,7 +34,9 @@ pub fn generate(bytes: usize, seed: u64) -> String {
             // each map.
             let tail = char::from(b'a' + u8::try_from((draw >> 16) % 26).expect("below 26"));
             let end = char::from(b'a' + u8::try_from((draw >> 24) % 26).expect("below 26"));
-            write!(text, "{stem}{tail}{end}").expect("a string takes all");
+            text.push_str(stem);
+            text.push(tail);
+            text.push(end);
             text.push(if column == 8 { '\n' } else { ' ' });
         }
     }
