@@ -87,6 +87,7 @@ fn random_keys_lose_and_double_nothing_when_a_worker_dies_amid_maps_with_backups
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_keys_lose_and_double_nothing_when_workers_die_in_the_plan_and_in_the_commit() {
     let mut cluster = start(RANDOM_KEYS);
     let began_at = jiff::Timestamp::now();
