@@ -211,18 +211,20 @@ pub(crate) fn add_watches(session: &SessionContext, suspects: Suspects) {
 
 /// Returns the rules of DataFusion's optimizer, with ours among them.
 pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
-    let mut rules = Vec::new();
+    let mut rules: Vec<Arc<dyn OptimizerRule + Send + Sync>> = Vec::new();
     for rule in Optimizer::new().rules {
         let is_simplifier = rule.name() == SimplifyExpressions::new().name();
         let moves_filters = rule.name() == PushDownFilter::new().name();
-        rules.push(rule);
 
-        // Hides the watches from the rules that turn subqueries into joins and move conditions.
-        // The simplifier must see them, so it comes first. `differences.rs`, `random.rs`
+        // Hides the watches from the rules that turn subqueries into joins. The simplifier before
+        // those must see them, and so must the rule that moves filters. `differences.rs`,
+        // `random.rs`
+        if moves_filters {
+            rules.push(Arc::new(RestoreWatches));
+        }
+        rules.push(rule);
         if is_simplifier {
             rules.push(Arc::new(DisguiseWatches));
-        } else if moves_filters {
-            rules.push(Arc::new(RestoreWatches));
         }
     }
     rules

@@ -1,15 +1,16 @@
-//! Disguises watches as casts while DataFusion's optimizer moves conditions.
+//! Disguises watches as casts while DataFusion's optimizer turns subqueries into joins.
 //!
 //! The optimizer treats a call differently from the cast or the division that the user has typed.
-//! It tests conditions with calls last, so a watched guard would follow the condition that it
-//! guards. It also looks through casts, but not through calls, to learn whether a key can be null.
+//! It looks through casts, but not through calls, to learn whether a key can be null.
 //!
 //! ```text
-//! divide(k, 2) <> 0 and 7 % k > 1   =>   cast(k / 2 as its own type) <> 0 and 7 % k > 1
+//! divide(k, 2) not in (...)   =>   cast(k / 2 as its own type) not in (...)
 //! ```
 //!
-//! The cast's field has the name of the difference, so [`RestoreWatches`] can undo this. The
-//! simplifier must see the real watches: it would drop such a cast, or fold it without a remark.
+//! The cast's field has the name of the difference, so [`RestoreWatches`] can undo this. Two rules
+//! must see the real watches. The simplifier would drop such a cast, or fold it without a remark.
+//! The rule that moves filters would test it before a call that guards it, as in
+//! `abs(k) > 1 and 7 / k > 1`.
 
 use datafusion::arrow::datatypes::Field;
 use datafusion::common::Result;

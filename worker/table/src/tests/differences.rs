@@ -128,11 +128,11 @@ fn watched_cast_can_be_the_key_of_a_join() {
 }
 
 #[test]
-fn watched_condition_still_guards_the_next_one() {
+fn watched_condition_stays_behind_the_call_that_guards_it() {
     let files = Files::new(&[("t.csv", "k\n0\n1\n")]);
     for query in [
-        "select count(*) n from 't.csv' where k / 2 <> 0 and 7 % k > 1",
-        "select count(*) n from (select k / 2 h, k from 't.csv') where h <> 0 and 7 % k > 1",
+        "select count(*) n from 't.csv' where abs(k) > 1 and 7 / k > 1",
+        "select count(*) n from 't.csv' where k + 1 > 5 and 7 / k > 1",
     ] {
         files.gives(query, "n|0");
     }

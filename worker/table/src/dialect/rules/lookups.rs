@@ -71,16 +71,19 @@ fn compute_cast_keys(
     plan.rewrite_children(|rows| rows.rewrite_up(|part| compute_keys(part, names, is_cast_column)))
 }
 
-/// Returns true for the cast of a column, except of integers: coercion widens those all the time.
+/// Returns true for the cast of a column that may make two of its values equal. One from an integer
+/// to another exact number cannot, and coercion adds those all the time.
 fn is_cast_column(key: &Expr, schema: &DFSchema) -> bool {
     let Expr::Cast(cast) = key else {
         return false;
     };
+    let target = cast.field.data_type();
+    let is_exact = target.is_integer() || target.is_decimal();
     cast.expr.try_as_col().is_some()
         && cast
             .expr
             .get_type(schema)
-            .is_ok_and(|given| !given.is_integer())
+            .is_ok_and(|given| !(given.is_integer() && is_exact))
 }
 
 fn is_computed(key: &Expr, _: &DFSchema) -> bool {
