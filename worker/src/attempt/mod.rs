@@ -2,7 +2,7 @@
 //!
 //! Steps, inputs and outputs are functions of an [`Attempt`]. It gives them the grant, the slot and
 //! the worker's [`Services`]. This folder also has what a worker keeps for all attempts of a job:
-//! programs, side files, broadcasts and the masks of secrets. It knows no kind of step.
+//! programs, side files, broadcasts and the masks of secrets. It calls no step.
 
 pub(crate) mod broadcast;
 mod fault;

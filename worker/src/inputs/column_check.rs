@@ -19,8 +19,8 @@ pub(super) fn check_columns(
         return Ok(());
     }
     // A map finds out whether the file can be read at all.
-    let side_file_cause = || csv_header(file, opener, reading).ok().flatten();
-    let Some(header) = columns_of_table(file).or_else(side_file_cause) else {
+    let header_of_file = || csv_header(file, opener, reading).ok().flatten();
+    let Some(header) = columns_of_table(file).or_else(header_of_file) else {
         return Ok(());
     };
     let header = header.read_as(reading);

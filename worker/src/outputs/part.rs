@@ -22,6 +22,9 @@ use crate::datasets::DatasetPart;
 /// The name of a part in the message about one of its blocks.
 const OUTPUT: &str = "the output";
 
+/// What a program reports of the part that it has written, in a reduce or in a task of a stage.
+pub(crate) type PartReport = ReduceReport;
+
 /// An open part. It counts only if [`Self::finish`] has succeeded and the attempt is accepted.
 pub(crate) struct StagedPart<'a> {
     attempt: &'a Attempt<'a>,
@@ -46,7 +49,7 @@ enum Destination<'a> {
 
 /// A part that is written and durable.
 pub(crate) struct FinishedPart {
-    pub(crate) report: ReduceReport,
+    pub(crate) report: PartReport,
     /// Empty unless the part is in a dataset.
     pub(crate) blocks: Vec<ReplicatedBlock>,
 }
@@ -100,7 +103,7 @@ impl<'a> StagedPart<'a> {
     }
 
     /// Makes the part durable. `report` is that of the program that has written it.
-    pub(crate) fn finish(self, mut report: ReduceReport) -> Result<FinishedPart, Fault> {
+    pub(crate) fn finish(self, mut report: PartReport) -> Result<FinishedPart, Fault> {
         let attempt = self.attempt;
         let mut blocks = Vec::new();
         match self.destination {

@@ -1,7 +1,7 @@
 //! Chooses the function for an attempt, by the kind of its step and by its work.
 //!
 //! Masters grant the same two kinds of work to queries and to steps per input: a plan of stages,
-//! and a task of a stage. This is the only place that tells them apart.
+//! and a task of a stage. So the work alone does not tell which function it needs.
 
 use vivat_shared::attempt::{Outcome, Work};
 use vivat_shared::job::StepKind;

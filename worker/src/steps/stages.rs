@@ -7,9 +7,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
-use vivat_engine::{
-    EngineError, ReduceReport, SpillSpace, StageEnd, StageSetting, StageTask, WholeFile,
-};
+use vivat_engine::{EngineError, SpillSpace, StageEnd, StageSetting, StageTask, WholeFile};
 use vivat_failpoint::point;
 use vivat_shared::compat;
 use vivat_shared::details::{DiscardedPlan, StageReads};
@@ -20,7 +18,7 @@ use crate::attempt::opener::Opener;
 use crate::attempt::programs::BuiltProgram;
 use crate::attempt::{Attempt, Fault};
 use crate::datasets::Served;
-use crate::outputs::part::StagedPart;
+use crate::outputs::part::{PartReport, StagedPart};
 
 /// Returns the time and the cluster of the kept stages, or else as they are now.
 pub(super) fn plan_basis(attempt: &Attempt<'_>, work: &PlanWork) -> PlanBasis {
@@ -136,7 +134,7 @@ pub(super) fn run_stage_task(
     (program, plan): (&BuiltProgram, &[u8]),
     part: &mut StagedPart<'_>,
     run: impl FnOnce(StageTask<'_>, &mut dyn Write) -> Result<StageEnd, EngineError>,
-) -> Result<ReduceReport, Fault> {
+) -> Result<PartReport, Fault> {
     let opener = Opener::new(attempt);
     let mut written = BTreeMap::new();
     for (stage, dataset) in &work.written {

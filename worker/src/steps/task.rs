@@ -1,12 +1,11 @@
 //! What all tasks that write a part have in common: reduces, and the tasks of stages.
 
-use vivat_engine::ReduceReport;
 use vivat_shared::attempt::{Outcome, counters};
 use vivat_shared::ids::DatasetId;
 
 use crate::attempt::times::Times;
 use crate::attempt::{Attempt, Fault};
-use crate::outputs::part::StagedPart;
+use crate::outputs::part::{PartReport, StagedPart};
 
 /// Opens the task's part, lets `write` fill it, and returns the outcome. The part is in `dataset`
 /// if the grant names one.
@@ -15,7 +14,7 @@ use crate::outputs::part::StagedPart;
 pub(super) fn write_part(
     attempt: &Attempt<'_>,
     dataset: Option<DatasetId>,
-    write: impl FnOnce(&mut StagedPart<'_>) -> Result<ReduceReport, Fault>,
+    write: impl FnOnce(&mut StagedPart<'_>) -> Result<PartReport, Fault>,
 ) -> Result<Outcome, Fault> {
     let dir = &attempt.services.dir;
     let times = Times::start(dir.threads());

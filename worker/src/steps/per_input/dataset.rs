@@ -6,7 +6,7 @@
 use std::io::{self, Write};
 
 use vivat_client::data::encode_result;
-use vivat_engine::{EngineError, InputOpener, ReduceReport, TakeBytes, read_stored};
+use vivat_engine::{EngineError, InputOpener, TakeBytes, read_stored};
 use vivat_files::output::{Layout, Manifest, PartWriter};
 use vivat_files::results::{Journal, Source};
 use vivat_shared::attempt::{Counters, InputFile, InputOrigin};
@@ -21,7 +21,7 @@ use crate::attempt::opener::Opener;
 use crate::attempt::{Attempt, Fault};
 use crate::outputs::dataset::replaces_dataset_files;
 use crate::outputs::output_owner;
-use crate::outputs::part::StagedPart;
+use crate::outputs::part::{PartReport, StagedPart};
 use crate::steps::stages::{stage_fault, task_fault};
 
 /// Each task reads all journals, so more would not be faster.
@@ -53,7 +53,7 @@ pub(super) fn assemble_dataset(
     results: DatasetId,
     tasks: u32,
     part: &mut StagedPart<'_>,
-) -> Result<ReduceReport, Fault> {
+) -> Result<PartReport, Fault> {
     let journal = read_journals(attempt, results)?;
     if journal.has_only_failures() && replaces_dataset_files(attempt)? {
         let place = attempt.spec.output.display(attempt.id.job());
@@ -75,7 +75,7 @@ pub(super) fn assemble_dataset(
     };
     let output = writer.sums;
     written.map_err(|error| task_fault(attempt, part, error))?;
-    Ok(ReduceReport {
+    Ok(PartReport {
         output,
         counters: Counters::new(),
         details: Details::default(),

@@ -1,6 +1,6 @@
 //! Runs one task of a step per input, in whichever of its stages.
 
-use vivat_engine::{ReduceReport, SURVEY_MARK};
+use vivat_engine::SURVEY_MARK;
 use vivat_shared::attempt::Outcome;
 use vivat_shared::stage::StageWork;
 
@@ -10,7 +10,7 @@ use super::task::run_inputs;
 use crate::attempt::broadcast::round_inputs;
 use crate::attempt::programs::BuiltProgram;
 use crate::attempt::{Attempt, Fault};
-use crate::outputs::part::StagedPart;
+use crate::outputs::part::{PartReport, StagedPart};
 use crate::steps::stages::run_stage_task;
 use crate::steps::task::write_part;
 
@@ -38,7 +38,7 @@ fn survey(
     work: &StageWork,
     (program, plan): (&BuiltProgram, &[u8]),
     part: &mut StagedPart<'_>,
-) -> Result<ReduceReport, Fault> {
+) -> Result<PartReport, Fault> {
     let Some(reader) = program.executable.as_per_file() else {
         return Err(Fault::internal(
             "a program that takes no whole files has got a survey",

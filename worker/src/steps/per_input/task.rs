@@ -5,9 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use lz4_flex::decompress_size_prepended;
-use vivat_engine::{
-    EngineError, FileTask, InputOpener, ReduceReport, StageSetting, WholeFile, disk,
-};
+use vivat_engine::{EngineError, FileTask, InputOpener, StageSetting, WholeFile, disk};
 use vivat_failpoint::point;
 use vivat_files::output::{PartWriter, PendingFiles};
 use vivat_files::results::Journal;
@@ -28,7 +26,7 @@ use crate::attempt::programs::BuiltProgram;
 use crate::attempt::{Attempt, CAUSE_BYTES_MAX, Fault, clip};
 use crate::inputs::listing::is_input_fault;
 use crate::inputs::splits::announced_range;
-use crate::outputs::part::StagedPart;
+use crate::outputs::part::{PartReport, StagedPart};
 use crate::outputs::place::open_output;
 use crate::steps::stages::{stage_setting, task_fault};
 
@@ -56,7 +54,7 @@ pub(super) fn run_inputs(
     program: &BuiltProgram,
     given: &RoundInputs,
     part: &mut StagedPart<'_>,
-) -> Result<ReduceReport, Fault> {
+) -> Result<PartReport, Fault> {
     const FILES: &str = "a task's files";
     let step = attempt.step;
     let scratch = attempt.scratch(FILES)?;
@@ -122,7 +120,7 @@ impl Task<'_> {
         }
     }
 
-    fn run(&self, items: &[Item], mut writer: Writer<'_>) -> Result<ReduceReport, Stop> {
+    fn run(&self, items: &[Item], mut writer: Writer<'_>) -> Result<PartReport, Stop> {
         let mut sums = Observations::default();
         let mut reads = items.iter().filter_map(|item| {
             let file = &item.input.file;
@@ -165,7 +163,7 @@ impl Task<'_> {
             append_journal(&mut writer.part, &writer.journal).map_err(unwritten)?;
         }
         self.list_failures(&writer.journal);
-        Ok(ReduceReport {
+        Ok(PartReport {
             output: writer.part.sums,
             counters: sums.counters,
             details: sums.details,
