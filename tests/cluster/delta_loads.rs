@@ -157,7 +157,7 @@ fn survive(cases: impl Iterator<Item = (usize, Victim, bool)>) {
         return;
     };
     let mut lake = Lake {
-        cluster: Cluster::start(Shape::ONE_MASTER),
+        cluster: Cluster::start(Shape::THREE_MASTERS),
         files: 0,
         defeats: 0,
     };
