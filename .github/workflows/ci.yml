@@ -31,7 +31,6 @@ jobs:
             ~/.cache/vivat-ci
           # The last path is where .ci/run builds. Each of these files can change how dependencies are built.
           key: gate-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
-          restore-keys: gate-${{ runner.os }}-
       - run: cargo install cargo-deny --locked
       - run: .ci/run
 
