@@ -6,11 +6,13 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 
 use vivat_testkit::files::copy;
+use vivat_testkit::seeds::sample;
 
 use crate::disk_load::Load;
 use crate::faults::{assert_agree, await_true, leader_of, others};
 use crate::harness::{Cluster, Extras, Shape};
 
+/// How often the slow tests kill a master at each point. The gate does it once.
 const KILLS: u64 = 3;
 const SIGKILL: i32 = 9;
 const EXIT_FAILED: i32 = 1;
@@ -58,8 +60,9 @@ fn a_master_that_dies_in_apply_or_in_a_snapshot_comes_back_with_everything() {
     let mut cluster = Cluster::start_with(MASTERS, &small_logs());
     let mut load = Load::new(&cluster);
     load.submit(80);
-    for point in ["apply-begin", "apply-done", "build-begin", "build-saved"] {
-        for kill in 0..KILLS {
+    let points = ["apply-begin", "apply-done", "build-begin", "build-saved"];
+    for (turn, point) in points.into_iter().enumerate() {
+        for kill in sample(0..KILLS, turn % 2) {
             // The leader and a follower take turns.
             let (leader, _) = leader_of(&cluster);
             let seat = match kill % 2 {
@@ -101,7 +104,7 @@ fn a_follower_that_dies_while_it_takes_a_snapshot_in_takes_it_in_again() {
     let mut load = Load::new(&cluster);
     load.submit(80);
     for point in ["install-begin", "install-saved"] {
-        for _ in 0..KILLS {
+        for _ in sample(0..KILLS, 0) {
             let (leader, _) = leader_of(&cluster);
             let seat = others(leader)[0];
             cluster.kill_master(seat);
