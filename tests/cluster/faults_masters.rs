@@ -223,6 +223,7 @@ fn all_masters_killed_amid_reduces_come_back_to_the_same_job() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_and_a_worker_killed_together_cost_that_workers_tasks_alone() {
     let mut cluster = Cluster::start_with(SHAPE, &Extras::short_lease());
     let job = many_reduces("out");

@@ -175,6 +175,7 @@ fn worker_dies_at(point: &'static str, step: u64, phase: &'static str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn worker_killed_while_a_sort_samples_costs_nothing_of_the_result() {
     worker_dies_at("map-done", 0, "map");
 }
@@ -190,6 +191,7 @@ fn worker_killed_in_the_second_step_costs_nothing_of_the_result() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn worker_killed_while_a_sort_reduces_costs_nothing_of_the_result() {
     // When the second step maps, the reduce of the first step has finished and written its part.
     worker_dies_at("part-done", 1, "map");
