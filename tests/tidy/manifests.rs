@@ -216,10 +216,10 @@ pub fn check_lints(tree: &Tree) -> Vec<String> {
         .collect()
 }
 
-/// Returns the published crates that a configuration of the quick build leaves out.
+/// Returns the crates of the product that a configuration of the quick build leaves out.
 pub fn check_quick_build(tree: &Tree, config: &str) -> Vec<String> {
     let mut violations = Vec::new();
-    for file in manifests(tree) {
+    for file in manifests(tree).filter(|file| !file.path.starts_with("tests/")) {
         let manifest = parse(file);
         let Some(package) = manifest.get("package") else {
             continue;
