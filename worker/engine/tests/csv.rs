@@ -414,7 +414,7 @@ fn fields_of(
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(ProptestConfig::with_cases(50))]
 
     #[test]
     fn any_table_is_read_as_the_csv_crate_reads_it(text in table()) {

@@ -117,6 +117,8 @@ fn error_in_a_later_split_names_its_line() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(96))]
+
     #[test]
     fn any_text_is_read_as_if_it_were_one_split(
         body in

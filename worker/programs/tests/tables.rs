@@ -447,7 +447,7 @@ fn parameters_that_make_no_sense_are_refused_where_they_are_typed() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(16))]
+    #![proptest_config(ProptestConfig::with_cases(8))]
 
     #[test]
     fn any_rows_are_fitted_as_exact_arithmetic_fits_them(

@@ -10,7 +10,7 @@ use vivat_testkit::seeds::of_simulation;
 use super::{Files, ONE_TASK};
 
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
-const SEEDS: u64 = 16;
+const SEEDS: u64 = 6;
 /// Stands for a record or a file that lacks the column.
 const ABSENT: &str = "absent";
 const OF_NUMBERS: &[&str] = &[

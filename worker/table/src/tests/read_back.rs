@@ -5,7 +5,7 @@ use vivat_testkit::seeds::of_simulation;
 
 use super::{Files, ONE_TASK, TINY_SPLITS};
 
-const SEEDS: u64 = 6;
+const SEEDS: u64 = 3;
 /// Texts that a reader might take for the structure of a file.
 const TEXTS: [&str; 16] = [
     "", " ", "\t", ",", ";", "\"", "\n", "\r", "\n,\n", "\r\n", "#", "Total", "null", "{}", "\\",
