@@ -363,7 +363,8 @@ impl Blocks<'_, '_> {
             let needed = self.end.saturating_sub(self.offset);
             let needed = needed.saturating_add(OVERSHOOT_BYTES);
             let needed = usize::try_from(needed).unwrap_or(usize::MAX);
-            self.buffer.resize(needed.min(READ_BYTES), 0);
+            // Without optimization, `resize` would write the zeros one by one.
+            self.buffer = vec![0; needed.min(READ_BYTES)];
         } else if left * 2 > self.buffer.len() {
             // One byte above the limit is enough to notice a record that is too long.
             let bytes = (self.buffer.len() * 2).min(bytes_max + 1);
