@@ -284,7 +284,42 @@ impl FailureCause {
         conflict.kind() == ConflictKind::AllInputsFailed
     }
 
-    /// Returns true if another attempt would fail the same way on any worker.
+    /// Returns the path or command that the failure is about, if another machine may see it
+    /// differently: it may have another mount, another key or other programs.
+    ///
+    /// An output that exists is no such failure, because a worker that sees nothing there proves
+    /// nothing.
+    #[must_use]
+    pub fn machine_subject(&self) -> Option<&str> {
+        match self {
+            Self::InputNotFound { path }
+            | Self::InputIsDirectory { path }
+            | Self::InputUnreadable { path, .. }
+            | Self::InputChanged { path, .. }
+            | Self::OutputUnwritable { path, .. } => Some(path),
+            Self::CommandNotFound { command, .. } => Some(command),
+            Self::InvalidInput { .. }
+            | Self::PlanTooLarge { .. }
+            | Self::ProgramNotFound { .. }
+            | Self::InvalidParameter { .. }
+            | Self::OutputExists { .. }
+            | Self::OutputConflict(_)
+            | Self::LostTooOften { .. }
+            | Self::JobTimeout { .. }
+            | Self::TooManySkipped { .. }
+            | Self::Program { .. }
+            | Self::Panicked { .. }
+            | Self::WorkerCrashed
+            | Self::DiskFull { .. }
+            | Self::Storage { .. }
+            | Self::Internal { .. }
+            | Self::Refused { .. }
+            | Self::InputUnreachable { .. } => None,
+        }
+    }
+
+    /// Returns true if further attempts would fail the same way. Masters still ask a second worker
+    /// if the cause has a [`Self::machine_subject`].
     #[must_use]
     pub fn is_final(&self) -> bool {
         match self {

@@ -89,6 +89,13 @@ pub fn runs_commands(step: &StepSpec) -> bool {
     step.program == COMMAND_PROGRAM || step.program == EACH_PROGRAM && step.has_stages()
 }
 
+/// Returns true if a task of the step must not run twice without need. That holds for commands
+/// that get no backups, because they may have side effects.
+#[must_use]
+pub fn has_side_effects(spec: &crate::job::JobSpec, step: &StepSpec) -> bool {
+    runs_commands(step) && !spec.speculation
+}
+
 /// Returns true if a step hands its command the batches of a typed table.
 #[must_use]
 pub fn reads_batches(step: &StepSpec) -> bool {

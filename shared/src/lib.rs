@@ -16,6 +16,7 @@ pub mod details;
 pub mod failed_inputs;
 pub mod features;
 pub mod files;
+pub mod health;
 pub mod identity;
 pub mod ids;
 pub mod input_list;

@@ -34,8 +34,15 @@ pub const RUNNING_MAX: &str = "task.max-running";
 /// The names of the job's [secrets](crate::secrets), sorted and separated by commas.
 pub const SECRETS: &str = "task.secrets";
 
+/// For how many milliseconds the job waits for a store that is away; 0 for not at all.
+pub const OUTAGE_WAIT: &str = "task.outage-wait";
+
+/// The [`OUTAGE_WAIT`] of a step that has none: 15 minutes. `apply` uses it, so it changes only
+/// with a new level.
+pub const OUTAGE_WAIT_DEFAULT_MS: u64 = 15 * 60 * 1_000;
+
 /// The names of all these settings.
-pub const NAMES: [&str; 10] = [
+pub const NAMES: [&str; 11] = [
     RESULTS,
     KEEP_GOING,
     REUSE,
@@ -46,6 +53,7 @@ pub const NAMES: [&str; 10] = [
     AMEND,
     RUNNING_MAX,
     SECRETS,
+    OUTAGE_WAIT,
 ];
 
 /// Returns true if a step has a setting.
@@ -58,6 +66,15 @@ pub fn has(step: &StepSpec, setting: &str) -> bool {
 #[must_use]
 pub fn running_max(step: &StepSpec) -> Option<NonZeroU32> {
     step.parameters.get(RUNNING_MAX)?.parse().ok()
+}
+
+/// Returns the [`OUTAGE_WAIT`] of a step.
+#[must_use]
+pub fn outage_wait_ms(step: &StepSpec) -> u64 {
+    step.parameters
+        .get(OUTAGE_WAIT)
+        .and_then(|ms| ms.parse().ok())
+        .unwrap_or(OUTAGE_WAIT_DEFAULT_MS)
 }
 
 /// Returns true if the result of a job is files with names of their own.

@@ -57,6 +57,7 @@ pub enum KillReason {
     WrongGuess = 16,
     DiskFull = 17,
     TableChanged = 18,
+    Stalled = 19,
 }
 
 impl KillReason {
@@ -112,6 +113,7 @@ impl KillReason {
                 "table",
                 "another writer changed rows that the query had read",
             ),
+            Self::Stalled => ("stalled", "it made no progress, or its worker was unhealthy"),
             Self::OtherVersion => ("version", "two workers plan the query differently"),
             Self::LostStage => (
                 "lost-stage",

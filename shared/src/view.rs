@@ -7,6 +7,7 @@ use crate::attempt::{Counters, Metrics, SkippedRecord};
 use crate::cause::{FailureCause, JobFailure};
 use crate::compat;
 use crate::details::Details;
+use crate::health::Health;
 use crate::identity::Name;
 use crate::ids::{AttemptId, Epoch, JobId, WorkerId};
 use crate::notify::NotifyState;
@@ -142,11 +143,15 @@ pub enum WaitReason {
     RunningLimit,
     /// No worker has all of the job's secrets for its owner.
     NoSecrets,
+    /// An object store or a web server does not serve it.
+    StoreAway,
+    /// All its attempts have stalled, and no other worker has taken them over.
+    Stalled,
 }
 
 impl WaitReason {
     /// All reasons.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::NoWorkers,
         Self::NoWorkerSeesPaths,
         Self::AllDraining,
@@ -157,6 +162,8 @@ impl WaitReason {
         Self::NoResources,
         Self::RunningLimit,
         Self::NoSecrets,
+        Self::StoreAway,
+        Self::Stalled,
     ];
 
     /// Returns the reason with this word; `None` if only a later release knows it.
@@ -194,6 +201,12 @@ impl WaitReason {
                 "a worker needs NAME.toml in its --secrets folder, with the job's owner among its \
                  `owners`; `vivat node show WORKER` lists the secrets that you may use"
             }
+            Self::StoreAway => {
+                "the job goes on by itself when the store answers, and fails after --outage-wait"
+            }
+            Self::Stalled => {
+                "check the mounts and the disk of the worker that `vivat job why` names, or stop it"
+            }
             Self::RunningLimit => {
                 "the next task begins when one ends; --max-running sets the limit"
             }
@@ -217,6 +230,8 @@ impl WaitReason {
             Self::NoResources => "WAITING_FOR_RESOURCES",
             Self::RunningLimit => "WAITING_FOR_OWN_TASKS",
             Self::NoSecrets => "WAITING_FOR_SECRETS",
+            Self::StoreAway => "WAITING_FOR_STORE",
+            Self::Stalled => "WAITING_FOR_STALLED_TASKS",
         }
     }
 }
@@ -473,4 +488,7 @@ pub struct WorkerView {
     pub labels: std::collections::BTreeMap<String, String>,
     /// Why it was lost or stopped; empty if it is connected.
     pub reason: String,
+    /// What is wrong with it, although it is connected; `None` if nothing is known.
+    #[serde(default)]
+    pub health: Option<Health>,
 }

@@ -10,6 +10,7 @@ pub mod attempt;
 mod cause;
 pub mod dataset;
 pub mod details;
+mod health;
 mod ids;
 pub mod job;
 mod job_query;

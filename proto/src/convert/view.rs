@@ -339,6 +339,7 @@ pub fn worker_to_wire(view: WorkerView, host: String) -> v1::Worker {
         score: view.score,
         labels: view.labels.into_iter().collect(),
         reason: view.reason,
+        health: view.health.map(Into::into),
         host,
         ..v1::Worker::default()
     }
@@ -372,6 +373,7 @@ impl TryFrom<v1::Worker> for WorkerView {
             score: worker.score,
             labels: worker.labels.into_iter().collect(),
             reason: worker.reason,
+            health: worker.health.map(Into::into),
         })
     }
 }

@@ -130,6 +130,7 @@ pub const RULES: &[(&str, &[Rule])] = &[
             ("FetchSegments", &[Worker]),
             ("ProbeSegments", &[Master]),
             ("CopySegments", &[Master]),
+            ("Ping", &[Worker]),
         ],
     ),
     (

@@ -8,6 +8,7 @@
 mod commands;
 mod commits;
 mod dialect;
+mod faults;
 mod kinds;
 mod loads;
 mod sum;
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 pub use self::commands::*;
 pub use self::commits::*;
 pub use self::dialect::*;
+pub use self::faults::*;
 pub use self::kinds::*;
 pub use self::loads::*;
 pub use self::vacuum::*;

@@ -1,0 +1,125 @@
+//! The details with which a job gets past a worker that sees another world, or a store that is
+//! away.
+//!
+//! `apply` acts on all of these from level 5 on, or makes them. So their fields, keys and rules
+//! change only with a new level.
+
+use prost::Message;
+
+use super::{Detail, Rule, Scope};
+
+/// What the masters would do if this attempt could not go on. They send it with the grants of
+/// plans and of steps per input. An attempt without it has the last word.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct GrantTerms {
+    /// Another worker would be asked about an [`Absence`], or about a failure that
+    /// [depends on the machine](crate::cause::FailureCause::machine_subject).
+    #[prost(bool, tag = "1")]
+    pub asks_others: bool,
+    /// The places that other workers have found absent for this task, too.
+    #[prost(string, repeated, tag = "2")]
+    pub known_absent: Vec<String>,
+    /// The job would wait after a [`StoreOutage`].
+    #[prost(bool, tag = "3")]
+    pub waits_for_stores: bool,
+}
+
+impl Detail for GrantTerms {
+    const KIND: &'static str = "terms-of-grants";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// A plan has found nothing where a missing mount would hide something: no file of an input, no
+/// table, or nothing around the output. That is no error, but another worker should look, too. So
+/// the plan hands itself back, unless its [`GrantTerms`] say otherwise. It tells this in any case.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Absence {
+    /// As the user wrote it.
+    #[prost(string, tag = "1")]
+    pub place: String,
+}
+
+impl Detail for Absence {
+    const KIND: &'static str = "absences";
+    const RULE: Rule = Rule::list(8).with_scope(Scope::Failure);
+
+    fn key(&self) -> String {
+        format!("{:08x}", crc32c::crc32c(self.place.as_bytes()))
+    }
+}
+
+/// A worker could not do a task that another one could. The job has gone on without it.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct OverruledWorker {
+    /// Its number.
+    #[prost(uint32, tag = "1")]
+    pub worker: u32,
+    /// What it has reported: "input not found: /nas/in".
+    #[prost(string, tag = "2")]
+    pub saw: String,
+    /// The number of the worker on which the task has succeeded.
+    #[prost(uint32, tag = "3")]
+    pub witness: u32,
+}
+
+impl Detail for OverruledWorker {
+    const KIND: &'static str = "overruled-workers";
+    const RULE: Rule = Rule::list(8).with_scope(Scope::Job);
+
+    fn key(&self) -> String {
+        format!("{:08x}", self.worker)
+    }
+}
+
+/// An attempt has failed because an object store or a web server did not serve it.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct StoreOutage {
+    /// The bucket or the server, without a path or credentials: `s3://lake`.
+    #[prost(string, tag = "1")]
+    pub store: String,
+    /// Its last answer, or what happened instead.
+    #[prost(string, tag = "2")]
+    pub answer: String,
+    /// True after 429 or 503. Anything else may mean a wrong address, and counts as an outage only
+    /// if the job has a [`StoreAnswered`] for this store.
+    #[prost(bool, tag = "3")]
+    pub is_certain: bool,
+}
+
+impl Detail for StoreOutage {
+    const KIND: &'static str = "outages-of-stores";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Failure);
+}
+
+/// A store has served a request of the job.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct StoreAnswered {
+    /// As in [`StoreOutage`].
+    #[prost(string, tag = "1")]
+    pub store: String,
+}
+
+impl Detail for StoreAnswered {
+    const KIND: &'static str = "stores-that-answered";
+    const RULE: Rule = Rule::list(u8::MAX).with_scope(Scope::Job);
+
+    fn key(&self) -> String {
+        format!("{:08x}", crc32c::crc32c(self.store.as_bytes()))
+    }
+}
+
+/// The job has waited for a store, for as long as it may, and has then failed.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct StoreGivenUp {
+    /// As in [`StoreOutage`].
+    #[prost(string, tag = "1")]
+    pub store: String,
+    /// How long it has waited; 0 under `--outage-wait 0`.
+    #[prost(uint64, tag = "2")]
+    pub waited_ms: u64,
+}
+
+impl Detail for StoreGivenUp {
+    const KIND: &'static str = "stores-given-up";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Failure);
+}
