@@ -12,7 +12,8 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{Atomic, ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
-use vivat_shared::ids::Seat;
+use vivat_shared::health::Health;
+use vivat_shared::ids::{Seat, WorkerId};
 
 use crate::raft::{MaxLatencies, Straggler};
 
@@ -49,6 +50,8 @@ pub(crate) struct Snapshot {
     pub(crate) stragglers: Vec<(Seat, Straggler)>,
     /// Workers by state.
     pub(crate) workers: Vec<(&'static str, u64)>,
+    /// The workers that have a record of their health; empty if this replica doesn't lead.
+    pub(crate) unhealthy: Vec<(WorkerId, Health)>,
     /// Jobs by state.
     pub(crate) jobs: Vec<(&'static str, u64)>,
 }
@@ -268,6 +271,16 @@ impl Snapshot {
             let until = until.map(|until| (seat, Duration::from_secs(until).as_secs_f64()));
             registry.register(name, help, gauges(until));
         }
+        let unhealthy = self.unhealthy.iter().map(|(worker, health)| {
+            let labels = vec![
+                ("worker", worker.to_string()),
+                ("status", health.status.word().to_owned()),
+                ("cause", health.cause.word().to_owned()),
+            ];
+            (labels, 1_u64)
+        });
+        let help = "1 for each connected worker with a fault, on the leader";
+        registry.register("workers_unhealthy", help, gauges(unhealthy));
         let cluster = gauges([(vec![("cluster", self.cluster.clone())], 1_u64)]);
         let help = "Always 1; the label has the cluster's id";
         registry.register("cluster_info", help, cluster);

@@ -134,7 +134,8 @@ mod tests {
     #[test]
     fn an_excepted_type_may_not_spread_further() {
         let (folder, name, files) = EXCEPTIONS[0];
-        let (folder, text) = (folder.trim_end_matches('/'), format!("impl {name} {{}}"));
+        let folder = folder.trim_end_matches('/');
+        let text = format!("impl {name} {{}}");
         assert_eq!(violations(&[folder], files, &text), 0);
         assert_eq!(violations(&[folder], files + 1, &text), 1);
     }

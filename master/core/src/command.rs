@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{FetchFailure, Outcome, PlanChunk};
 use vivat_shared::details::Details;
+use vivat_shared::health::Health;
 use vivat_shared::identity::Identity;
 use vivat_shared::ids::{
     AttemptId, ClusterId, DatasetId, Epoch, JobId, NodeId, Seat, TaskId, WorkerEpoch, WorkerId,
@@ -296,6 +297,16 @@ pub enum Command {
         sequence: u64,
         /// Their names and owners.
         secrets: Announcement,
+    },
+    /// Records what is wrong with a worker. Every way of noticing that ends in this command. Since
+    /// [`Level::V0_6`].
+    SetHealth {
+        /// The term of the leader that has judged it; refused in a later one.
+        term: u64,
+        /// The worker; its epoch must be current.
+        worker: WorkerEpoch,
+        /// `None` if it is healthy again.
+        health: Option<Health>,
     },
 }
 

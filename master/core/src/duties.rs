@@ -10,7 +10,8 @@ use crate::limits::{
     AGE_BEHIND_MAX_MS, AGE_BEHIND_PART, AGE_BEHIND_RUNNING_MS, FINISHED_JOBS_MAX, SPEC_BYTES_MAX,
     UNSTORED_JOBS_MAX,
 };
-use crate::state::{Job, Life, Round, State, Worker};
+use crate::scheduler::jobs_at_work;
+use crate::state::{Job, Life, Round, State, StoreGate, Worker};
 
 /// How many jobs to forget in one batch when specifications take too much memory.
 const FORGOTTEN_AT_ONCE: usize = 64;
@@ -149,6 +150,21 @@ pub fn without_room(
     let at_least = if is_tight { FORGOTTEN_AT_ONCE } else { 0 };
     waiting.truncate(beyond.max(at_least));
     waiting
+}
+
+/// Returns the jobs that pause before they try a store again. Ask for their unstarted attempts.
+#[must_use]
+pub fn paused_jobs(state: &State, age_ms: u64) -> BTreeSet<JobId> {
+    let is_paused = |job: &&JobId| {
+        let active = state.job(**job).and_then(Job::active);
+        let wait = active.and_then(|active| active.store_wait.as_ref());
+        wait.is_some_and(|wait| wait.gate(age_ms) == StoreGate::Closed)
+    };
+    jobs_at_work(state)
+        .iter()
+        .filter(is_paused)
+        .copied()
+        .collect()
 }
 
 /// Returns the suspected segments that a granted reduce still waits for.

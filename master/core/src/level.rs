@@ -42,6 +42,10 @@
 //! | 4 | 0.5.0 | a new plan and a retry keep finished stages; a plan may be a survey |
 //! | 4 | 0.5.0 | a job may limit its granted attempts |
 //! | 4 | 0.5.0 | workers announce secrets, and a job goes only to workers that have its secrets |
+//! | 5 | 0.6.0 | workers have a health; what only an unreachable one has is made again |
+//! | 5 | 0.6.0 | a failure that depends on the machine gets a second opinion |
+//! | 5 | 0.6.0 | plans and closes may have backups; a stalled task avoids its worker |
+//! | 5 | 0.6.0 | a job waits for a store that is away |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!
@@ -69,8 +73,11 @@ impl Level {
     /// What release 0.5.0 added.
     pub const V0_5: Self = Self(4);
 
+    /// What release 0.6.0 added.
+    pub const V0_6: Self = Self(5);
+
     /// The newest level that this program reads and writes.
-    pub const NEWEST: Self = Self::V0_5;
+    pub const NEWEST: Self = Self::V0_6;
 
     /// Returns the first version of vivat that reads this level, or this program's own version if
     /// it does not know the level.
@@ -82,6 +89,7 @@ impl Level {
             2 => "0.3.0",
             3 => "0.4.0",
             4 => "0.5.0",
+            5 => "0.6.0",
             _ => env!("CARGO_PKG_VERSION"),
         }
     }

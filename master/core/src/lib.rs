@@ -11,6 +11,7 @@ pub mod apply;
 pub mod command;
 pub mod drain;
 pub mod duties;
+pub mod health;
 pub mod invariants;
 pub mod level;
 pub mod limits;
@@ -32,9 +33,9 @@ pub use query::{
     reconcile, side_datasets,
 };
 pub use scheduler::{
-    AttemptLiveness, Demand, LastTurns, LivenessView, ShortJob, SpareSlot, WorkerLiveness, backups,
-    demand, fill_spare_slots, grant_ahead, next_control, overtaken, permits, schedule, short_job,
-    suits,
+    AttemptLiveness, Demand, LastTurns, LivenessView, Rescues, ShortJob, SpareSlot, WorkerLiveness,
+    backups, demand, fill_spare_slots, grant_ahead, next_control, overtaken, permits, rescues,
+    schedule, short_job, suits,
 };
 pub use snapshot::SnapshotError;
 pub use state::{HashPoint, State};

@@ -181,3 +181,25 @@ pub const OWNER_DATASETS_OPEN_MAX: usize = DATASETS_OPEN_MAX / 8;
 pub const OWNER_VALUES_MAX: u32 = 10_000;
 /// Bytes of one owner's named values, including their names.
 pub const OWNER_VALUES_BYTES_MAX: u64 = VALUES_BYTES_MAX / 8;
+
+/// Workers that are asked about one task, before the next failure counts as final.
+pub const OPINIONS_MAX: usize = 4;
+
+/// Tasks of one job that wait for a second opinion. A worker without a mount fails all the tasks
+/// that it has prefetched; further ones only avoid that worker.
+pub const DOUBTED_TASKS_MAX: usize = 256;
+
+/// How long a plan or a commit waits for the best worker to give a second opinion, in milliseconds.
+/// That worker's control slot may be taken for good, and a typo must still fail.
+pub const OPINION_WAIT_MS: u64 = 30_000;
+
+/// The pause before a store that is away is tried again, in milliseconds. Each further pause is
+/// twice as long.
+pub const STORE_PAUSE_MIN_MS: u64 = 2_000;
+
+/// The longest of these pauses, in milliseconds. A job notices a store's return within this time.
+pub const STORE_PAUSE_MAX_MS: u64 = 30_000;
+
+/// A try that has not failed within this many milliseconds lets the job's other tasks begin. A
+/// refused call fails within five seconds, but a task that succeeds may take hours.
+pub const STORE_TRY_MS: u64 = 10_000;

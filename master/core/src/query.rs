@@ -24,6 +24,7 @@ use vivat_shared::stage::{PlanWork, StageWork};
 use vivat_shared::view::JobState;
 
 use crate::level::Level;
+use crate::scheduler::grant_terms;
 use crate::state::{
     Active, Dataset, DatasetOutput, Job, JobEnd, KeptTasks, Life, LogRow, Round, State,
     StoredBroadcast,
@@ -53,17 +54,15 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
         .table(attempt.task)?
         .live(index)
         .iter()
-        .any(|running| running.number == attempt.number);
-    if !granted {
-        return None;
-    }
+        .find(|running| running.number == attempt.number)?;
     let round = active.round();
     let has_stages = job.has_stages(round.id);
-    let details = if matches!(kind, TaskKind::Plan | TaskKind::Commit) {
+    let mut details = if matches!(kind, TaskKind::Plan | TaskKind::Commit) {
         job.details()
     } else {
         Details::default()
     };
+    details.extend(grant_terms(state, job, attempt.task, granted.worker.worker));
     let work = match kind {
         TaskKind::Plan if has_stages => Work::PlanStages(PlanWork {
             datasets: job.datasets.clone(),
@@ -279,28 +278,31 @@ pub fn locate_block(state: &State, dataset: &Dataset, position: u32) -> Option<L
 }
 
 fn located(state: &State, summary: BlockSummary, workers: &[WorkerId]) -> LocatedBlock {
-    let holders = workers
+    let mut holders: Vec<Holder> = workers
         .iter()
         .filter_map(|worker| state.worker(*worker))
         .filter(|worker| worker.is_registered())
         .map(|worker| Holder {
             worker: worker.id,
             address: worker.info.address.clone(),
-        });
-    LocatedBlock {
-        summary,
-        holders: holders.collect(),
+        })
+        .collect();
+    // Readers would wait for an unhealthy holder in vain, unless it is the only one.
+    let is_healthy = |holder: &Holder| !state.health().is_unhealthy(holder.worker);
+    if holders.iter().any(is_healthy) {
+        holders.retain(is_healthy);
     }
+    LocatedBlock { summary, holders }
 }
 
-/// Counts the holders of a block that count towards the wanted replicas: those that are registered
-/// and not draining.
+/// Counts the holders of a block that count towards the wanted replicas: those that are
+/// registered, not draining and not unhealthy.
 #[must_use]
 pub fn lasting_holders(state: &State, workers: &[WorkerId]) -> usize {
     workers
         .iter()
         .filter_map(|worker| state.worker(*worker))
-        .filter(|worker| worker.accepts_work())
+        .filter(|worker| worker.accepts_work() && !state.health().is_unhealthy(worker.id))
         .count()
 }
 

@@ -9,6 +9,7 @@ use futures_util::{Stream, StreamExt};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use vivat_core::command::{Command, HeldSegments, Reply, WorkerInfo};
+use vivat_core::health::Checks;
 use vivat_core::{JobFiles, ShortJob, SpareSlot};
 use vivat_proto::convert::attempt::{assignments_to_wire, chunk_from_wire};
 use vivat_proto::convert::outcome::{report_from_wire, run_from_wire, sizes_from_wire};
@@ -21,12 +22,14 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::features::Features;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, WorkerEpoch};
 use vivat_shared::job::HostIdentity;
+use vivat_shared::limits::STATUS_BYTES_MAX;
+use vivat_shared::shown::shorten;
 use vivat_shared::view::{RunningCounts, WorkerLimit};
 
 use super::jobs::unexpected;
 use super::{Services, opened};
 use crate::leader::data::DiskFigures;
-use crate::leader::{Delivery, Progress, PullRequest, SegmentsUpdate};
+use crate::leader::{Delivery, Progress, PullRequest, SegmentsUpdate, health};
 
 /// Maximum number of map attempts whose segments one command restores. With 4,096 partitions each,
 /// the commands are large, and the proposer spreads them over several log entries.
@@ -147,28 +150,12 @@ impl WorkerService for Services {
         let (caller, request) = opened(request)?;
         let worker = self.calling_worker(&caller, request.worker)?;
         let held = attempts(request.held)?;
-        let progress = request
-            .progress
-            .into_iter()
-            .map(|progress| {
-                let attempt = required(progress.attempt, "attempt")?.try_into()?;
-                Ok((
-                    attempt,
-                    Progress {
-                        bytes_done: progress.bytes_done,
-                        counts: RunningCounts {
-                            records: progress.records_done,
-                            inputs_succeeded: progress.inputs_succeeded,
-                            inputs_failed: progress.inputs_failed,
-                        },
-                        status: progress.status,
-                    },
-                ))
-            })
-            .collect::<Result<BTreeMap<AttemptId, Progress>, WireError>>()?;
+        let checks = checks(request.checks.unwrap_or_default(), &request.progress)?;
+        let progress = progress(request.progress)?;
         let kill = leader
             .heartbeat(worker, &held, &progress)
             .map_err(|error| self.status(error))?;
+        let health = health::exchange(&leader, worker, checks);
         let idle_beats = match held.is_empty() {
             true => leader.let_rest(worker),
             false => 1,
@@ -204,6 +191,9 @@ impl WorkerService for Services {
             // Once tickets are needed, they stay needed.
             workers_need_tickets: request.workers_need_tickets || common.workers_need_tickets,
             idle_beats,
+            peers: health.peers.into_iter().map(address_to_wire).collect(),
+            abandon: to_wire(health.abandon),
+            health: health.health.map(Into::into),
         }))
     }
 
@@ -425,6 +415,49 @@ fn read_report(
     Ok((attempt, Outcome::Failed(failure)))
 }
 
+fn progress(all: Vec<v1::AttemptProgress>) -> Result<BTreeMap<AttemptId, Progress>, WireError> {
+    all.into_iter()
+        .map(|told| {
+            let progress = Progress {
+                bytes_done: told.bytes_done,
+                counts: RunningCounts {
+                    records: told.records_done,
+                    inputs_succeeded: told.inputs_succeeded,
+                    inputs_failed: told.inputs_failed,
+                },
+                status: told.status,
+            };
+            Ok((required(told.attempt, "attempt")?.try_into()?, progress))
+        })
+        .collect()
+}
+
+fn checks(told: v1::WorkerChecks, running: &[v1::AttemptProgress]) -> Result<Checks, WireError> {
+    let mut disk_problem = told.disk_problem;
+    shorten(&mut disk_problem, STATUS_BYTES_MAX);
+    Ok(Checks {
+        disk_problem: (!disk_problem.is_empty()).then_some(disk_problem),
+        threads_stuck: told.threads_stuck,
+        peers: told
+            .peers
+            .into_iter()
+            .filter_map(|check| Some((check.peer?.into(), check.failing_ms)))
+            .collect(),
+        attempts: running
+            .iter()
+            .map(|told| Ok((required(told.attempt, "attempt")?.try_into()?, told.into())))
+            .collect::<Result<_, WireError>>()?,
+    })
+}
+
+fn address_to_wire((worker, address): (WorkerEpoch, String)) -> v1::WorkerAddress {
+    v1::WorkerAddress {
+        worker: worker.worker.0,
+        epoch: worker.epoch.0,
+        address,
+    }
+}
+
 fn attempts(attempts: Vec<v1::AttemptId>) -> Result<Vec<AttemptId>, WireError> {
     attempts.into_iter().map(TryInto::try_into).collect()
 }
@@ -442,15 +475,7 @@ fn side_to_wire((job, datasets): (JobId, Vec<Option<DatasetId>>)) -> (u64, v1::S
 fn locations_to_wire(update: SegmentsUpdate, ticket: Bytes) -> v1::WatchSegmentsResponse {
     v1::WatchSegmentsResponse {
         located: update.located.into_iter().map(Into::into).collect(),
-        addresses: update
-            .addresses
-            .into_iter()
-            .map(|(worker, address)| v1::WorkerAddress {
-                worker: worker.worker.0,
-                epoch: worker.epoch.0,
-                address,
-            })
-            .collect(),
+        addresses: update.addresses.into_iter().map(address_to_wire).collect(),
         lost: update
             .lost
             .into_iter()

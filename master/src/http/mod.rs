@@ -21,6 +21,8 @@ use vivat_core::{State, view};
 use vivat_ground::browsers::Names;
 use vivat_ground::{Arriving, Authentication, Caller, Listener};
 use vivat_identity::Keyring;
+use vivat_shared::health::Health;
+use vivat_shared::ids::WorkerId;
 use vivat_shared::view::{JobState, WorkerState};
 
 use crate::leader::Gate;
@@ -147,10 +149,12 @@ async fn render(
     let depths = leader.as_ref().map(|leader| leader.depths());
     let depths = depths.unwrap_or_default();
     let (workers, jobs) = running.raft.read(|state| (workers(state), jobs(state)));
-    let tasks_waiting = if leader.is_some() {
-        running.raft.read(view::tasks_waiting)
+    let (tasks_waiting, unhealthy) = if leader.is_some() {
+        running
+            .raft
+            .read(|state| (view::tasks_waiting(state), unhealthy(state)))
     } else {
-        0
+        (0, Vec::new())
     };
     let stuck = leader.as_ref().and_then(|leader| leader.stuck_jobs());
     let snapshot = Snapshot {
@@ -172,6 +176,7 @@ async fn render(
         longest: running.raft.longest(),
         stragglers: running.raft.stragglers(),
         workers,
+        unhealthy,
         jobs,
     };
     match probe.metrics.render(&snapshot) {
@@ -185,6 +190,13 @@ fn certificate_until(keyring: &Keyring) -> u64 {
     let until = keyring.current().validity().until;
     let since_epoch = until.duration_since(UNIX_EPOCH);
     since_epoch.map_or(0, |since_epoch| since_epoch.as_secs())
+}
+
+fn unhealthy(state: &State) -> Vec<(WorkerId, Health)> {
+    let records = state.health().iter();
+    records
+        .map(|(worker, health)| (worker, health.clone()))
+        .collect()
 }
 
 fn workers(state: &State) -> Vec<(&'static str, u64)> {

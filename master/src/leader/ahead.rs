@@ -13,7 +13,6 @@ use vivat_shared::attempt::Outcome;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{JobId, RoundId, TaskId, TaskKind};
 use vivat_shared::job::JobSpec;
-use vivat_shared::view::WorkerLimit;
 
 use super::Leader;
 
@@ -88,9 +87,11 @@ impl<'l> Ahead<'l> {
 
     /// Adds the grant that `choose` makes for a worker that waits with a free control slot.
     fn grant(&mut self, choose: impl FnOnce(&State, &LivenessView) -> Option<Grant>) {
-        let full = self.leader.held_by(WorkerLimit::FullDisk);
+        let passed_over = self.leader.passed_over();
         let mut waiting = self.leader.sessions().with_free_control(ASKED_MAX);
-        waiting.workers.retain(|worker, _| !full.contains(worker));
+        waiting
+            .workers
+            .retain(|worker, _| !passed_over.contains(worker));
         if let Some(grant) = self.leader.raft.read(|state| choose(state, &waiting)) {
             self.leader.sessions().granting(&[grant]);
             self.grants.push(grant);

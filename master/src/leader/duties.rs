@@ -51,6 +51,7 @@ pub(super) async fn run(leader: Arc<Leader>) {
             leader.investigate(&probing, suspect);
         }
         leader.empty_draining();
+        leader.withhold_from_stores(age_ms);
         let jobs = (due
             .timed_out
             .into_iter()

@@ -35,7 +35,7 @@ use super::stored_jobs::Storing;
 use super::summaries::Summaries;
 use super::{
     BACKUPS_MAX, JOB_STREAMS_MAX, Leader, LeaderError, LeaderSettings, NOOPS_MAX,
-    SEGMENT_STREAMS_MAX, duties, level, liveness, reactions, scheduling, seats, yielding,
+    SEGMENT_STREAMS_MAX, duties, health, level, liveness, reactions, scheduling, seats, yielding,
 };
 use crate::metrics::Metrics;
 use crate::raft::{Handle, Leadership};
@@ -217,6 +217,7 @@ impl Lifecycle {
             noops: Arc::new(Semaphore::new(NOOPS_MAX)),
             backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
             data: super::data::DatasetTracker::default(),
+            health: health::HealthTracker::new(),
             authority: self.authority.clone(),
             alarm: Alarm::default(),
             searches: Searches::default(),
@@ -230,6 +231,7 @@ impl Lifecycle {
         leader.run_part(scheduling::run(Arc::clone(&leader)));
         leader.run_part(duties::run(Arc::clone(&leader)));
         leader.run_part(super::data::run(Arc::clone(&leader)));
+        leader.run_part(health::run(Arc::clone(&leader)));
         leader.run_part(yielding::run(Arc::clone(&leader)));
         leader.run_part(seats::run(Arc::clone(&leader)));
         leader.run_part(level::run(Arc::clone(&leader)));

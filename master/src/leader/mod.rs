@@ -17,6 +17,7 @@ pub(crate) mod data;
 mod duties;
 pub mod error;
 pub mod gate;
+pub(crate) mod health;
 mod leaving;
 mod level;
 mod lifecycle;
@@ -42,7 +43,7 @@ mod worker_calls;
 mod worker_queues;
 mod yielding;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -138,6 +139,7 @@ pub struct Leader {
     noops: Arc<Semaphore>,
     backups: Arc<Semaphore>,
     data: data::DatasetTracker,
+    health: health::HealthTracker,
     /// Signs tickets. `None` if connections are not secured.
     authority: Option<Arc<Authority>>,
     alarm: Alarm,
@@ -335,7 +337,8 @@ impl Leader {
 
     /// Returns the status texts of a job's running attempts.
     pub fn statuses(&self, job: JobId) -> Vec<AttemptStatus> {
-        self.sessions().statuses(job)
+        let statuses = self.sessions().statuses(job);
+        self.health.with_stalls(job, statuses)
     }
 
     /// Returns true if a majority confirmed this leader so recently that no other master can lead.
@@ -404,13 +407,27 @@ impl Leader {
 
     /// Returns the workers' liveness, which views use to explain why jobs wait.
     fn liveness_for_views(&self) -> LivenessView {
-        let [resting, full] =
-            [WorkerLimit::Hours, WorkerLimit::FullDisk].map(|it| self.held_by(it));
-        LivenessView {
-            resting,
-            full,
-            ..self.sessions().liveness()
-        }
+        let liveness = self.sessions().liveness();
+        self.with_limits(liveness)
+    }
+
+    /// Adds what the sessions do not know to their view: full disks, hours and stalls.
+    fn with_limits(&self, liveness: LivenessView) -> LivenessView {
+        self.health.complete(LivenessView {
+            resting: self.held_by(WorkerLimit::Hours),
+            full: self.held_by(WorkerLimit::FullDisk),
+            ..liveness
+        })
+    }
+
+    /// Returns the workers that get work only from the scheduler, which knows when they must.
+    fn passed_over(&self) -> BTreeSet<WorkerId> {
+        let mut workers = self.held_by(WorkerLimit::FullDisk);
+        self.raft.read(|state| {
+            let records = state.health().iter().map(|(worker, _)| worker);
+            workers.extend(records.filter(|worker| state.health().is_distrusted(*worker)));
+        });
+        workers
     }
 
     fn sessions(&self) -> MutexGuard<'_, Sessions> {

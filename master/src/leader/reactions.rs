@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 use vivat_core::command::Event;
-use vivat_shared::ids::WorkerEpoch;
+use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
 
 use super::Leader;
 use crate::raft::AppliedEvents;
@@ -53,8 +53,15 @@ impl Leader {
                     to_answer.insert(worker);
                     schedule = true;
                 }
-                Event::AttemptFinished { accepted, .. } => {
+                Event::AttemptFinished {
+                    attempt,
+                    worker,
+                    accepted,
+                } => {
                     self.metrics.attempts_finished(accepted).inc();
+                    if accepted {
+                        self.note_accepted(attempt, worker);
+                    }
                     schedule = true;
                 }
                 Event::WorkerRegistered { worker } => {
@@ -88,6 +95,16 @@ impl Leader {
         }
         if schedule {
             self.wake_scheduler.notify_one();
+        }
+    }
+
+    /// Takes an accepted attempt as evidence about the health of workers.
+    fn note_accepted(&self, attempt: AttemptId, worker: WorkerEpoch) {
+        let age_ms = self.raft.age_ms(self.term);
+        self.health.watch().note_accepted(attempt, worker, age_ms);
+        if attempt.task.kind == TaskKind::Plan {
+            self.raft
+                .read(|state| self.health.watch().note_plan(state, attempt, worker.worker));
         }
     }
 

@@ -125,14 +125,14 @@ impl Leader {
     }
 
     fn choose(&self, demand: Demand, age_ms: u64) -> Vec<Grant> {
-        let mut liveness = {
+        let liveness = {
             let sessions = self.sessions();
             if !sessions.have_room(demand) {
                 return Vec::new();
             }
             sessions.liveness()
         };
-        liveness.full = self.held_by(WorkerLimit::FullDisk);
+        let liveness = self.with_limits(liveness);
         let (grants, last_turns) = self.raft.read(|state| {
             let grants = vivat_core::schedule(state, &liveness, age_ms, GRANTS_OF_RUN_MAX);
             let mut last_turns = liveness.last_turns;
@@ -145,9 +145,9 @@ impl Leader {
 
     /// Chooses tasks of short jobs for the spare slots of busy workers.
     fn choose_short(&self, age_ms: u64) -> Vec<Grant> {
-        let full = self.held_by(WorkerLimit::FullDisk);
+        let passed_over = self.passed_over();
         let mut free = self.sessions().spare_slots();
-        free.retain(|slot| !full.contains(&slot.worker.worker));
+        free.retain(|slot| !passed_over.contains(&slot.worker.worker));
         if free.is_empty() {
             return Vec::new();
         }
@@ -185,7 +185,7 @@ impl Leader {
         backups
     }
 
-    async fn grant(&self, grants: Vec<Grant>) -> Result<(), LeaderError> {
+    pub(super) async fn grant(&self, grants: Vec<Grant>) -> Result<(), LeaderError> {
         self.sessions().granting(&grants);
         let commands = grants.chunks(GRANTS_MAX).map(|grants| {
             let (term, grants) = (self.term, grants.to_vec());

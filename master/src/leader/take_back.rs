@@ -1,5 +1,6 @@
 //! Takes unstarted attempts back from workers: when other workers are idle and nothing is left to
-//! grant, when a job that should run first is waiting, and when a worker drains.
+//! grant, when a job that should run first is waiting, when a worker drains, and when a store is
+//! away.
 //!
 //! Workers prefetch attempts to stay busy during elections. Near the end of a round this can leave
 //! one worker with a queue and another with nothing. The order is only a request: the holder hands
@@ -15,7 +16,6 @@ use vivat_core::State;
 use vivat_core::state::Worker;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::resources::Resources;
-use vivat_shared::view::WorkerLimit;
 
 use super::Leader;
 use super::sessions::{Holder, Idle};
@@ -28,11 +28,9 @@ impl Leader {
     /// Asks for attempts back if some workers are idle. Called when there was nothing to grant.
     pub(super) fn take_back(&self) {
         let now = Instant::now();
-        let (full, mut waiting) = (
-            self.held_by(WorkerLimit::FullDisk),
-            self.sessions().with_room(),
-        );
-        waiting.retain(|worker| !full.contains(worker));
+        let passed_over = self.passed_over();
+        let mut waiting = self.sessions().with_room();
+        waiting.retain(|worker| !passed_over.contains(worker));
         let (Some(since), false) = (now.checked_sub(PAUSE), waiting.is_empty()) else {
             return;
         };
@@ -88,6 +86,31 @@ impl Leader {
             self.sessions().order_take_back(worker, &attempts, now);
             self.answer_pull(worker);
         }
+    }
+
+    /// Asks for the attempts of jobs that wait for a store. Each would only ask the store again.
+    pub(super) fn withhold_from_stores(&self, age_ms: u64) {
+        let now = Instant::now();
+        let Some(since) = now.checked_sub(PAUSE) else {
+            return;
+        };
+        let jobs = self
+            .raft
+            .read(|state| vivat_core::duties::paused_jobs(state, age_ms));
+        if jobs.is_empty() {
+            return;
+        }
+        let holders = self.sessions().holders(since);
+        let mut orders = Vec::new();
+        for mut holder in holders {
+            holder
+                .not_started
+                .retain(|attempt| jobs.contains(&attempt.job()));
+            if !holder.not_started.is_empty() {
+                orders.push((holder.worker, holder.not_started));
+            }
+        }
+        self.ask_back(orders, now, "their store is away");
     }
 
     /// Asks draining workers for all attempts that have not started.
@@ -178,7 +201,10 @@ fn can_move(state: &State, attempt: AttemptId, worker: WorkerId) -> bool {
             free.subtract(&needs(held.job()));
         }
     }
-    worker.accepts_work() && vivat_core::suits(worker, job, attempt.task) && free.covers(&wanted)
+    worker.accepts_work()
+        && vivat_core::suits(worker, job, attempt.task)
+        && !vivat_core::scheduler::is_doubted(job, worker.id)
+        && free.covers(&wanted)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! `AssignAttempts`: grants tasks to workers. Each grant is checked on its own, so a scheduler with
-//! an old view wastes a proposal but breaks nothing. A backup is a second attempt of a running map
-//! or reduce. The first accepted outcome wins (S2), and the other attempt is revoked.
+//! an old view wastes a proposal but breaks nothing. A backup is a second attempt of a running task,
+//! but never of a commit. The first accepted outcome wins (S2), and the other attempt is revoked.
 
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind};
 
@@ -48,6 +48,9 @@ fn assign(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, Rejectio
     };
     let number = number.ok_or(Rejection::NotGrantable(task))?;
     active.running += 1;
+    if let Some(wait) = &mut active.store_wait {
+        wait.note_grant(age_ms);
+    }
     if local && !backup {
         active.local_age_ms = age_ms;
     }
@@ -140,13 +143,17 @@ fn verify(state: &State, grant: Grant) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Returns true if the job allows backups and the task has exactly one attempt. Before
+/// Returns true if the task may have a backup and has exactly one attempt. Before
 /// [`Level::V0_2`] that attempt must be on another worker.
 fn may_have_backup(state: &State, job: &Job, table: &TaskTable, grant: Grant) -> bool {
     let Grant { task, worker, .. } = grant;
     let may_share = state.level() >= Level::V0_2;
-    job.spec.speculation
-        && !task.kind.is_control()
+    let is_allowed = match task.kind {
+        TaskKind::Map | TaskKind::Reduce => job.spec.speculation,
+        TaskKind::Plan | TaskKind::Close => state.level() >= Level::V0_6,
+        TaskKind::Commit | TaskKind::Notify => false,
+    };
+    is_allowed
         && table
             .lone_holder(task.index)
             .is_some_and(|first| may_share || first != worker.worker)

@@ -2,18 +2,11 @@
 //! granted to exactly this worker and epoch (S4). The first accepted outcome of a task wins (S2),
 //! so repeated and late reports change nothing.
 
-use vivat_shared::attempt::{
-    AttemptFailure, Counters, MapDigest, Outcome, PartOutput, SkippedRecord,
-};
+use vivat_shared::attempt::{AttemptFailure, Counters, MapDigest, Outcome, PartOutput};
 use vivat_shared::cause::{FailureCause, JobFailure};
-use vivat_shared::compat;
 use vivat_shared::dataset::ReplicatedBlock;
-use vivat_shared::details::Scope;
-use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
-use vivat_shared::limits::{
-    LOSSES_MAX, OUTPUT_TAIL_BYTES_MAX, SKIPPED_BYTES_MAX, SKIPPED_RECORDS_MAX,
-    SKIPPED_TEXT_BYTES_MAX,
-};
+use vivat_shared::details::StoreGivenUp;
+use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
 use vivat_shared::run_time::RunReport;
 use vivat_shared::size_code::SizeCode;
 use vivat_shared::stage::ReplanReason;
@@ -22,18 +15,18 @@ use vivat_shared::timeline::{AttemptEnd, KillReason};
 use super::Context;
 use super::append_blocks::known_holders;
 use super::effects::{
-    LogOf, Lost, accept, charge_loss, end_job, end_work, fail_job, has_lost_input, input_of,
-    keep_first, keep_log, known_reason, may_plan_maps_again, note_run, plan_again, plan_maps_again,
-    release, reset_reduces, supersedes,
+    LogOf, Lost, accept, charge_loss, end_job, end_work, input_of, keep_log, known_reason,
+    may_plan_maps_again, note_run, plan_again, plan_maps_again, release, reset_reduces, supersedes,
 };
+use super::fail_attempt::{Charge, fail, tail, take_failure};
 use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
 use super::finish_close::{CloseResult, check_blocks, finish_close};
 use super::finish_notice::finish_notice;
 use super::finish_plan::{Seal, finish_plan, finish_stages};
-use super::full_disk::fills_disk_alone;
+use super::second_opinion::doubt_absences;
+use super::skipped_records::note_skipped;
+use super::store_outage::{OutageResponse, note_outage};
 use crate::command::{Event, Rejection, Reply};
-use crate::level::Level;
-use crate::scheduler::{InputAvailability, input_availability, missing_holders};
 use crate::state::timeline::SpanEnd;
 use crate::state::{Active, AttemptLoss, Job, JobEnd, State};
 
@@ -48,18 +41,28 @@ pub(super) fn apply(
         return Ok(finish_notice(context, attempt, worker, outcome));
     }
     context.state.check_live(attempt, worker)?;
-    keep_log_of(context, attempt, worker, outcome);
     note_run(context.state, attempt, run);
+    let outage = if matches!(outcome, Outcome::Failed(_)) {
+        note_outage(context.state, attempt.job(), run)
+    } else {
+        None
+    };
+    let (outcome, given_up) = match &outage {
+        Some(OutageResponse::Wait) => (&Outcome::HandedBack, None),
+        Some(OutageResponse::GiveUp(store)) => (outcome, Some(store)),
+        None => (outcome, None),
+    };
+    keep_log_of(context, attempt, worker, outcome);
     // An outcome that contradicts its task is a bug in the worker. It counts as a failure, because
     // nothing else would ever end the attempt.
-    if let Err(cause) = take(context, attempt, worker, outcome, run) {
+    if let Err(cause) = take(context, attempt, worker, outcome, run, given_up) {
         let failure = AttemptFailure {
             log: None,
             cause,
             input: None,
             output_tail: String::new(),
         };
-        fail(context, attempt, worker, &failure);
+        fail(context, attempt, worker, &failure, Charge::Usual);
     }
     context.state.timeline.reported = None;
     Ok(Reply::Done)
@@ -72,6 +75,7 @@ fn take(
     worker: WorkerEpoch,
     outcome: &Outcome,
     run: &RunReport,
+    given_up: Option<&StoreGivenUp>,
 ) -> Result<(), FailureCause> {
     match outcome {
         Outcome::Planned {
@@ -136,12 +140,15 @@ fn take(
         }
         Outcome::Committed => finish_commit(context, attempt, worker, run),
         Outcome::Notified => Err(contradiction("nobody was to be told")),
-        Outcome::Failed(failure) => take_failure(context, attempt, worker, failure, run),
+        Outcome::Failed(failure) => {
+            take_failure(context, (attempt, worker), failure, run, given_up)
+        }
         Outcome::Killed => {
             stop(context, attempt, worker, run);
             Ok(())
         }
         Outcome::HandedBack => {
+            doubt_absences(context.state, attempt.task, worker.worker, run);
             take_back(context, attempt, worker);
             Ok(())
         }
@@ -273,48 +280,6 @@ fn end_whole_work(context: &mut Context<'_>, attempt: AttemptId) {
     }
 }
 
-/// Adds the first skipped records to the job's list. Fails the job if it has skipped too many.
-fn note_skipped(context: &mut Context<'_>, attempt: AttemptId, skipped: &[SkippedRecord]) {
-    let keeps_first = context.state.level() >= Level::V0_2;
-    // Only these records have their reason in the log, and so on all masters.
-    let has_reasons = context.state.level() >= Level::V0_3 && attempt.task.kind == TaskKind::Map;
-    let Some(job) = context.state.job_mut(attempt.job()) else {
-        return;
-    };
-    for record in skipped {
-        let mut record = bounded(record);
-        record.passed_over = record.passed_over.filter(|_| has_reasons);
-        // Reruns and later rounds skip the same records again.
-        let is_told = keeps_first && keep_first(&mut job.skipped, &record);
-        if !is_told && job.skipped.len() < SKIPPED_RECORDS_MAX && !job.skipped.contains(&record) {
-            job.skipped.push(record);
-        }
-    }
-    let (skipped, skipped_max) = (job.skipped_records, job.spec.skipped_max);
-    if skipped > skipped_max {
-        let cause = FailureCause::TooManySkipped {
-            skipped,
-            skipped_max,
-        };
-        fail_job(context, attempt.job(), cause);
-    }
-}
-
-fn bounded(record: &SkippedRecord) -> SkippedRecord {
-    let text = |text: &String| {
-        let end = text.floor_char_boundary(SKIPPED_TEXT_BYTES_MAX);
-        text[..end].to_owned()
-    };
-    let bytes = record.bytes.len().min(SKIPPED_BYTES_MAX);
-    SkippedRecord {
-        display: text(&record.display),
-        offset: record.offset,
-        bytes: record.bytes[..bytes].to_vec(),
-        problem: text(&record.problem),
-        passed_over: record.passed_over,
-    }
-}
-
 /// Checks that the attempt may have written these blocks, and that each has a holder.
 fn check_part(
     state: &State,
@@ -354,59 +319,8 @@ fn finish_commit(
     Ok(())
 }
 
-fn fail(
-    context: &mut Context<'_>,
-    attempt: AttemptId,
-    worker: WorkerEpoch,
-    failure: &AttemptFailure,
-) {
-    let may_be_read = may_be_read(context.state, attempt.task, &failure.cause);
-    let is_final = failure.cause.is_final()
-        || fills_disk_alone(context.state, attempt, worker.worker, &failure.cause);
-    let idle = release(context.state, attempt, worker, Some(SpanEnd::Failed));
-    context.events.push(Event::AttemptFinished {
-        attempt,
-        worker,
-        accepted: false,
-    });
-    let Some(job) = context.state.job_mut(attempt.job()) else {
-        return;
-    };
-    job.counts.failed += 1;
-    // If another worker has the input or may return with it, the failure counts as a loss. A job
-    // can't wait for ever this way, because losses are limited too.
-    let (loss, failures_max) = if may_be_read {
-        (AttemptLoss::Moved, LOSSES_MAX)
-    } else {
-        (AttemptLoss::Failed, job.spec.attempts_max)
-    };
-    let AttemptId { task, number } = attempt;
-    let failures = job
-        .active_mut()
-        .and_then(|active| active.table_mut(task))
-        .map_or(0, |table| {
-            table.record_loss(task.index, number, worker.worker, loss)
-        });
-    if is_final || failures >= failures_max {
-        let failure = JobFailure {
-            cause: with_holders(context.state, task, &failure.cause),
-            attempt: Some(attempt),
-            worker: Some(worker.worker),
-            input: failure
-                .input
-                .clone()
-                .or_else(|| input_of(context.state, task)),
-            failures: u32::from(failures),
-            output_tail: tail(&failure.output_tail).to_owned(),
-        };
-        end_job(context, task.round.job, JobEnd::Failed(Box::new(failure)));
-    } else if idle {
-        context.events.push(Event::TaskIdle { task });
-    }
-}
-
 /// Ends a task that cannot go on, and plans its step or its round again.
-fn outdate(
+pub(super) fn outdate(
     context: &mut Context<'_>,
     attempt: AttemptId,
     worker: WorkerEpoch,
@@ -444,76 +358,6 @@ fn outdate(
         plan_again(context, attempt.job(), reason);
     }
     Ok(())
-}
-
-/// Counts a failure, or plans again if the task needs the lost output of a stage.
-fn take_failure(
-    context: &mut Context<'_>,
-    attempt: AttemptId,
-    worker: WorkerEpoch,
-    failure: &AttemptFailure,
-    run: &RunReport,
-) -> Result<(), FailureCause> {
-    let active = context.state.job(attempt.job()).and_then(Job::active);
-    if matches!(failure.cause, FailureCause::InputUnreachable { .. })
-        && active.is_some_and(|active| has_lost_input(context.state, active))
-    {
-        let reason = compat::replan_text(&ReplanReason::LostStage);
-        return outdate(context, attempt, worker, AttemptEnd::Failed, &reason);
-    }
-    fail(context, attempt, worker, failure);
-    if !context.state.active.contains(&attempt.job())
-        && let Some(reported) = context.state.reported_mut(attempt.job())
-    {
-        reported
-            .failure
-            .merge_if(&run.details, |scope| scope == Scope::Failure);
-    }
-    Ok(())
-}
-
-/// Returns true if a task could not reach its blocks, but a worker has them or may return with
-/// them. This happens because a dead worker is not declared lost at once.
-fn may_be_read(state: &State, task: TaskId, cause: &FailureCause) -> bool {
-    let is_about_input = matches!(cause, FailureCause::InputUnreachable { .. });
-    let Some(job) = state.job(task.round.job).filter(|_| is_about_input) else {
-        return false;
-    };
-    if let Some((_, stage)) = job.active().and_then(Active::stage) {
-        return !stage.inputs.is_empty();
-    }
-    if task.kind == TaskKind::Plan {
-        return !job.kept_stages.surveys.is_empty();
-    }
-    task.kind == TaskKind::Map
-        && matches!(
-            input_availability(state, job, task.index, state.age_ms),
-            InputAvailability::Here | InputAvailability::Away
-        )
-}
-
-/// If a map could not read its dataset, extends the cause with the lost workers that hold the data.
-fn with_holders(state: &State, task: TaskId, cause: &FailureCause) -> FailureCause {
-    let job = state.job(task.round.job);
-    let job = job.filter(|_| task.kind == TaskKind::Map && state.level() >= Level::V0_2);
-    let holders = job.map_or_else(Vec::new, |job| missing_holders(state, job, task.index));
-    match cause {
-        FailureCause::InputUnreachable { path, detail } if !holders.is_empty() => {
-            let holders: Vec<String> = holders.iter().map(WorkerId::to_string).collect();
-            let holders = holders.join(", ");
-            FailureCause::InputUnreachable {
-                path: path.clone(),
-                detail: format!("{detail}; its only copies are on lost workers: {holders}"),
-            }
-        }
-        cause => cause.clone(),
-    }
-}
-
-/// Returns the end of a text, cut to the length that is kept.
-fn tail(text: &str) -> &str {
-    let start = text.len().saturating_sub(OUTPUT_TAIL_BYTES_MAX);
-    &text[text.ceil_char_boundary(start)..]
 }
 
 /// Ends an attempt without a result. It doesn't count as a failure. Returns true if its task is
@@ -573,7 +417,8 @@ fn stop(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch, run:
     let lost = Lost {
         attempt,
         worker,
-        loss: None,
+        // Workers give this reason only to a leader of level 5, which has asked for the attempt.
+        loss: (reason == KillReason::Stalled).then_some(AttemptLoss::Moved),
     };
     if !charge_loss(context, lost) && idle {
         let task = attempt.task;

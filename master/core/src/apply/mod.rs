@@ -20,6 +20,7 @@ mod describe_job;
 mod drain_worker;
 mod effects;
 mod expire_worker;
+mod fail_attempt;
 mod failed_inputs;
 mod finish_attempt;
 mod finish_close;
@@ -43,8 +44,12 @@ mod restore_segments;
 mod retry_job;
 mod seal_dataset;
 mod seats;
+mod second_opinion;
+mod set_health;
 mod share;
+mod skipped_records;
 mod store_jobs;
+mod store_outage;
 mod submit_job;
 mod time_out_job;
 
@@ -269,6 +274,11 @@ fn dispatch(context: &mut Context<'_>, command: &Command) -> Result<Reply, Rejec
             sequence,
             secrets,
         } => announce_secrets::apply(context, *worker, *sequence, secrets),
+        Command::SetHealth {
+            term,
+            worker,
+            health,
+        } => set_health::apply(context, *term, *worker, health.as_ref()),
     }
 }
 

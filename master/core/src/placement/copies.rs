@@ -51,14 +51,14 @@ fn weight(block: BlockSummary) -> usize {
 /// A worker that can send or receive blocks.
 struct End<'a> {
     worker: &'a Worker,
-    /// False if the worker is draining. Then its replicas don't count and it gets no blocks.
+    /// False if it is draining or unhealthy. Then its replicas don't count and it gets no blocks.
     lasts: bool,
     free: u64,
     incoming: usize,
     outgoing: usize,
 }
 
-/// Registered workers, indexed by their number.
+/// The registered workers that others reach, indexed by their number.
 struct Ends<'a> {
     by_number: Vec<Option<End<'a>>>,
     /// Free bytes of the workers that can get a block, in ascending order.
@@ -199,13 +199,15 @@ fn of_outputs(state: &State) -> impl Iterator<Item = Candidate<'_>> {
 
 impl<'a> Ends<'a> {
     fn new(state: &'a State, view: &DiskView) -> Self {
-        let registered = || state.workers().filter(|worker| worker.is_registered());
+        let health = state.health();
+        let is_reached = |worker: &&Worker| worker.is_registered() && !health.is_cut_off(worker.id);
+        let registered = || state.workers().filter(is_reached);
         let last = registered().last().map_or(0, |worker| worker.id.0);
         let mut by_number: Vec<Option<End<'a>>> = Vec::new();
         by_number.resize_with(last as usize + 1, || None);
         let mut room = Vec::new();
         for worker in registered() {
-            let lasts = worker.accepts_work();
+            let lasts = worker.accepts_work() && !health.is_unhealthy(worker.id);
             let free = view.free.get(&worker.id).copied().unwrap_or(0);
             if lasts {
                 room.push(free);

@@ -104,6 +104,10 @@ fn candidates<'a>(
             order: 0,
         })
         .collect();
+    let is_healthy = |candidate: &Candidate<'_>| !state.health().is_unhealthy(candidate.worker.id);
+    if candidates.iter().any(is_healthy) {
+        candidates.retain(is_healthy);
+    }
     let count = candidates.len();
     let turn = request.turn.checked_rem(count as u64).unwrap_or(0);
     let turn = usize::try_from(turn).unwrap_or(0);

@@ -66,6 +66,7 @@ pub fn backups(state: &State, liveness: &LivenessView, age_ms: u64) -> Vec<Grant
         .workers()
         .filter(|worker| worker.accepts_work() && liveness.get(worker).is_some())
         .filter(|worker| !liveness.full.contains(&worker.id))
+        .filter(|worker| !state.health().is_distrusted(worker.id))
         .collect();
     let slots: u64 = live.iter().map(|worker| u64::from(worker.info.slots)).sum();
     let most = (slots * BACKUP_SLOTS_PERCENT / 100).max(1);
@@ -113,7 +114,7 @@ fn look_around<'a>(
         let Some(job) = state.job(id).filter(|job| job.spec.speculation) else {
             continue;
         };
-        let Some(active) = job.active() else {
+        let Some(active) = job.active().filter(|active| active.store_wait.is_none()) else {
             continue;
         };
         for kind in [TaskKind::Map, TaskKind::Reduce] {
@@ -132,7 +133,7 @@ fn look_around<'a>(
 }
 
 /// Returns the jobs that have granted attempts.
-fn jobs_at_work(state: &State) -> BTreeSet<JobId> {
+pub(crate) fn jobs_at_work(state: &State) -> BTreeSet<JobId> {
     let mut jobs = BTreeSet::new();
     for worker in state.workers() {
         let mut next = worker.running.first().copied();
@@ -205,7 +206,10 @@ impl<'a> Watch<'a, '_> {
                     task: self.task(index),
                     holder: running.worker.worker,
                     left_ms,
-                    avoided: table.avoided(index).collect(),
+                    avoided: table
+                        .avoided(index)
+                        .chain(self.active.opinions.overruled.iter().copied())
+                        .collect(),
                     may_fail: table.failures(index).saturating_add(1) < self.job.spec.attempts_max,
                 });
             }

@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::capacity::{Capacities, Rank, TaskRequest};
 use super::permission::{self, has_resources};
+use super::second_opinion::Question;
 use crate::state::{Lane, Worker};
 
 /// The workers that may run the tasks of one kind of a job.
@@ -90,6 +91,15 @@ impl Candidates {
         capacities: &Capacities<'_>,
         want: &TaskRequest<'_>,
     ) -> Option<usize> {
+        let question = Question::new(capacities.state, capacities.liveness, want.job, want.task);
+        if let Some(question) = question {
+            let drawbacks = |at: usize| question.drawbacks(capacities.worker(at));
+            let least = self.eligible.iter().map(|&at| drawbacks(at)).min()?;
+            let mut best = self.eligible.clone();
+            best.retain(|&at| drawbacks(at) == least && capacities.has_place(at, want));
+            return by_policy(capacities, want, &best);
+        }
+
         let is_avoided = |at: usize| want.avoided.contains(&capacities.worker(at).id);
         let spare = self.eligible.iter().any(|&at| !is_avoided(at));
         let all = self.eligible.iter().copied();
@@ -116,8 +126,13 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     let mut permits = capacities.permits(want.job, want.task);
     let seeing = (0..capacities.len()).filter(|&at| sees(capacities.worker(at)));
     let (mut permitting, refusing): (Vec<usize>, Vec<usize>) = seeing.partition(|&at| permits(at));
-    if !permitting.iter().all(|&at| capacities.is_full(at)) {
-        permitting.retain(|&at| !capacities.is_full(at));
+    narrow(&mut permitting, |at| !capacities.is_last_resort(at));
+    let doubted = want.job.active().map(|active| active.opinions.doubted());
+    if let Some(doubted) = doubted.filter(|doubted| !doubted.is_empty()) {
+        narrow(&mut permitting, |at| {
+            let worker = capacities.worker(at).id;
+            !doubted.contains(&worker) && !capacities.liveness.resting.contains(&worker)
+        });
     }
     if !permitting.is_empty() {
         return permitting;
@@ -130,6 +145,13 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
         refusing
     } else {
         replanning
+    }
+}
+
+/// Keeps the workers that are good, unless none is.
+fn narrow(workers: &mut Vec<usize>, is_good: impl Fn(usize) -> bool) {
+    if workers.iter().any(|&at| is_good(at)) {
+        workers.retain(|&at| is_good(at));
     }
 }
 

@@ -43,7 +43,9 @@ pub(super) type Rank = (u64, u64, Reverse<usize>);
 struct WorkerCapacity<'a> {
     worker: &'a Worker,
     want: u32,
-    is_full: bool,
+    /// Its disk is full, or it is unhealthy.
+    is_last_resort: bool,
+    is_on_trial: bool,
     control_free: bool,
     /// Attempts granted before and in this run.
     held: u32,
@@ -79,9 +81,21 @@ impl Earlier {
     }
 }
 
+/// Returns how many tasks a worker on trial may get now: one at a time, if others take the rest.
+fn trial_tasks_left(state: &State, worker: &Worker) -> u32 {
+    let is_trusted =
+        |other: &Worker| other.accepts_work() && !state.health().is_distrusted(other.id);
+    if !state.workers().any(is_trusted) {
+        return u32::MAX;
+    }
+    // A reduce that only fetches may be waiting for a map that must run here.
+    u32::from(worker.running.iter().all(|held| state.only_fetches(*held)))
+}
+
 /// The live workers that accept work, in the order of their ids. Each is named by its index.
 pub(super) struct Capacities<'a> {
-    state: &'a State,
+    pub(super) state: &'a State,
+    pub(super) liveness: &'a LivenessView,
     workers: Vec<WorkerCapacity<'a>>,
     /// How many workers have a free control slot.
     control_free: usize,
@@ -93,7 +107,7 @@ pub(super) struct Capacities<'a> {
 }
 
 impl<'a> Capacities<'a> {
-    pub(super) fn open(state: &'a State, liveness: &LivenessView) -> Self {
+    pub(super) fn open(state: &'a State, liveness: &'a LivenessView) -> Self {
         let mut alike: BTreeMap<Settings<'a>, usize> = BTreeMap::new();
         let mut workers = Vec::new();
         for worker in state.workers().filter(|worker| worker.accepts_work()) {
@@ -107,11 +121,19 @@ impl<'a> Capacities<'a> {
                     .running
                     .iter()
                     .any(|attempt| attempt.task.kind == TaskKind::Plan);
+            let is_on_trial = state.health().is_on_trial(worker.id);
+            let tasks_max = if is_on_trial {
+                trial_tasks_left(state, worker)
+            } else {
+                u32::MAX
+            };
             workers.push(WorkerCapacity {
                 worker,
-                want: seen.want,
-                is_full: liveness.full.contains(&worker.id),
-                control_free: seen.control_free && !is_planning,
+                want: seen.want.min(tasks_max),
+                is_last_resort: liveness.full.contains(&worker.id)
+                    || state.health().is_unhealthy(worker.id),
+                is_on_trial,
+                control_free: seen.control_free && !is_planning && tasks_max > 0,
                 held: worker.held(),
                 like,
                 early_reduces: 0,
@@ -121,6 +143,7 @@ impl<'a> Capacities<'a> {
         }
         Self {
             state,
+            liveness,
             control_free: workers.iter().filter(|room| room.control_free).count(),
             wanting: workers.iter().filter(|room| room.want > 0).count(),
             workers,
@@ -137,9 +160,9 @@ impl<'a> Capacities<'a> {
         self.workers[at].worker
     }
 
-    /// Returns true if a worker's disk is full.
-    pub(super) fn is_full(&self, at: usize) -> bool {
-        self.workers[at].is_full
+    /// Returns true if a worker gets only tasks that no other worker can run.
+    pub(super) fn is_last_resort(&self, at: usize) -> bool {
+        self.workers[at].is_last_resort
     }
 
     /// Returns the index of a worker, if it is live and accepts work.
@@ -270,6 +293,10 @@ impl<'a> Capacities<'a> {
     /// no ranks: the first worker comes first.
     pub(super) fn rank(&self, at: usize, policy: Policy) -> Rank {
         let room = &self.workers[at];
+        // Otherwise a cluster with spare room would never try it.
+        if room.is_on_trial {
+            return (u64::MAX, u64::MAX, Reverse(at));
+        }
         let (want, held) = (u64::from(room.want), u64::from(room.held));
         let (first, second) = match policy {
             // The workers that hold the data were already tried. Take the worker with the most

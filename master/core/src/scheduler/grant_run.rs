@@ -12,9 +12,10 @@ use super::input_availability::{InputAvailability, input_availability, retry_ava
 use super::locality::{PassedOver, has_waited, holders};
 use super::permission::suits;
 use super::restoring::awaited_holder;
+use super::second_opinion::avoided;
 use super::turns::Turns;
 use crate::command::Grant;
-use crate::state::{Active, Job, Lane, Phase, State, TaskTable};
+use crate::state::{Active, Job, Lane, Phase, State, StoreGate, TaskTable};
 
 /// How many idle tasks a job's turn may skip because they must wait or have failed somewhere.
 const STEPS_OVER_MAX: u32 = 64;
@@ -155,6 +156,13 @@ impl<'a> GrantRun<'a> {
         else {
             return false;
         };
+        let gate = active.store_wait.as_ref();
+        match gate.map_or(StoreGate::Open, |wait| wait.gate(self.age_ms)) {
+            StoreGate::Open => {}
+            StoreGate::OneTry if active.phase == Phase::Work => return self.place_try(job, active),
+            StoreGate::OneTry => {}
+            StoreGate::Closed | StoreGate::Trying => return false,
+        }
         let task = |kind| TaskId::control(active.round().id, kind);
         match active.phase {
             Phase::Plan => self.place_control(job, active, task(TaskKind::Plan)),
@@ -168,6 +176,19 @@ impl<'a> GrantRun<'a> {
                     && self.may_fetch(job, active)
                     && self.place_reduce(job, active)
             }
+        }
+    }
+
+    /// Places the one task that tries a store. A reduce that waits for maps would try nothing.
+    fn place_try(&mut self, job: &'a Job, active: &'a Active) -> bool {
+        if active.round().maps.all_completed() {
+            self.count_placed(job, TaskKind::Reduce) == 0
+                && self.is_below_limit(job, TaskKind::Reduce)
+                && self.place_reduce(job, active)
+        } else {
+            self.count_placed(job, TaskKind::Map) == 0
+                && self.is_below_limit(job, TaskKind::Map)
+                && self.place_map(job, active)
         }
     }
 
@@ -185,13 +206,10 @@ impl<'a> GrantRun<'a> {
         if self.controlled.contains(&job.id) {
             return false;
         }
-        let avoided = active
-            .table(task)
-            .map_or_else(Vec::new, |table| table.avoided(0).collect());
         let placed = self.place(&TaskRequest {
             job,
             task,
-            avoided,
+            avoided: avoided(active, task),
             preferred: None,
             share: None,
             per_slot: 1,
@@ -287,10 +305,15 @@ impl<'a> GrantRun<'a> {
     /// Returns the indexes of the workers that have a map's block and could run it, including busy
     /// ones.
     fn live_holders(&self, want: &TaskRequest<'_>) -> Vec<usize> {
+        let is_overruled = |holder| {
+            let active = want.job.active();
+            active.is_some_and(|active| active.opinions.overruled.contains(holder))
+        };
         holders(self.state, want.job, want.task.index)
             .iter()
-            .filter(|holder| !want.avoided.contains(holder) && !self.liveness.full.contains(holder))
+            .filter(|holder| !want.avoided.contains(holder) && !is_overruled(*holder))
             .filter_map(|holder| self.capacities.position(*holder))
+            .filter(|&at| !self.capacities.is_last_resort(at))
             .filter(|&at| suits(self.capacities.worker(at), want.job, want.task))
             .collect()
     }
@@ -309,14 +332,15 @@ impl<'a> GrantRun<'a> {
             let Some(index) = round.reduces.next_idle(progress.next_reduce) else {
                 break;
             };
+            let task = TaskId {
+                round: round.id,
+                kind: TaskKind::Reduce,
+                index,
+            };
             let want = TaskRequest {
                 job,
-                task: TaskId {
-                    round: round.id,
-                    kind: TaskKind::Reduce,
-                    index,
-                },
-                avoided: round.reduces.avoided(index).collect(),
+                task,
+                avoided: avoided(active, task),
                 preferred: round.preferred.get(&index).copied(),
                 share: Some(progress.reduces_share),
                 per_slot: progress.reduces_per_slot,
@@ -404,15 +428,15 @@ impl<'a> GrantRun<'a> {
 }
 
 fn want_map<'a>(job: &'a Job, active: &Active, index: u32, progress: &Progress) -> TaskRequest<'a> {
-    let round = active.round();
+    let task = TaskId {
+        round: active.round().id,
+        kind: TaskKind::Map,
+        index,
+    };
     TaskRequest {
         job,
-        task: TaskId {
-            round: round.id,
-            kind: TaskKind::Map,
-            index,
-        },
-        avoided: round.maps.avoided(index).collect(),
+        task,
+        avoided: avoided(active, task),
         preferred: None,
         share: Some(progress.maps_share),
         per_slot: progress.maps_per_slot,

@@ -7,6 +7,7 @@
 //! tasks, and never so many at once that a slow worker could delay the end of a round. A worker
 //! whose own settings forbid a task gets it only if no live worker permits it. When nothing is left
 //! to place, [`fill_spare_slots`] lets short jobs pass, and [`backups`] looks for stragglers.
+//! [`rescues`] finds other workers for attempts that have stalled.
 
 mod backup;
 mod candidates;
@@ -19,16 +20,21 @@ mod next_control;
 mod overtaking;
 mod permission;
 mod restoring;
+mod second_opinion;
 mod short_jobs;
+mod stalls;
 mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use vivat_shared::ids::{AttemptId, Epoch, JobId, WorkerId};
 
 use crate::command::Grant;
+use crate::health::{LastReaders, StillAttempts};
 use crate::state::{Lane, State, Worker};
 pub use backup::backups;
+pub(crate) use backup::jobs_at_work;
 use grant_run::GrantRun;
 pub(crate) use input_availability::{
     InputAvailability, input_availability, missing_holders, retry_availability,
@@ -40,7 +46,10 @@ pub use overtaking::overtaken;
 pub(crate) use permission::{has_resources, permits_for_job};
 pub use permission::{permits, suits};
 pub(crate) use restoring::awaited_holder;
+pub use second_opinion::is_doubted;
+pub(crate) use second_opinion::{avoided, grant_terms};
 pub use short_jobs::{ShortJob, SpareSlot, fill_spare_slots, short_job};
+pub use stalls::{Rescues, rescues};
 
 /// What the leader knows about the workers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -58,6 +67,10 @@ pub struct LivenessView {
     pub full: BTreeSet<WorkerId>,
     /// When each owner last got a task.
     pub last_turns: LastTurns,
+    /// The running attempts that make no progress.
+    pub still: Arc<StillAttempts>,
+    /// Which worker has read each place lately.
+    pub readers: Arc<LastReaders>,
 }
 
 /// The progress of an attempt that occupies a slot. Ages are the cluster's, see [`crate::age`].

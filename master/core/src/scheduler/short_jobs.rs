@@ -4,7 +4,7 @@
 //! short while it has little to do and has used little time. That is a guess: a worker stops an
 //! attempt that takes too long. Its task then has a loss, so the round waits for ordinary slots.
 
-use vivat_shared::commands::runs_commands;
+use vivat_shared::commands::{has_side_effects, runs_commands};
 use vivat_shared::compat::{self, Figures};
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::job::{StepKind, StepSpec};
@@ -64,7 +64,7 @@ pub fn short_job(job: &Job) -> Option<ShortJob> {
         && !replans.contains(&ReplanReason::OutOfMemory)
         && Resources::from_step(step).is_empty();
     qualifies.then(|| ShortJob {
-        may_repeat: job.spec.speculation || !runs_commands(step),
+        may_repeat: !has_side_effects(&job.spec, step),
     })
 }
 
@@ -136,6 +136,9 @@ fn next_task(state: &State, job: &Job, age_ms: u64) -> Option<TaskId> {
     } else {
         (TaskKind::Map, &round.maps)
     };
+    if job.active()?.store_wait.is_some() {
+        return None;
+    }
     if table.counts().running > 0 && !job.active()?.stages.is_survey() {
         return None;
     }
@@ -159,7 +162,9 @@ fn next_task(state: &State, job: &Job, age_ms: u64) -> Option<TaskId> {
 /// Returns the position of the first spare slot that can take the task.
 fn choose(state: &State, free: &[SpareSlot], job: &Job, task: TaskId) -> Option<usize> {
     let can_run = |worker: &Worker| worker.accepts_work() && suits(worker, job, task);
-    let mut avoided: Vec<WorkerId> = job.active()?.table(task)?.avoided(task.index).collect();
+    let active = job.active()?;
+    let mut avoided: Vec<WorkerId> = super::avoided(active, task);
+    avoided.extend(active.opinions.doubted());
     if !state
         .workers()
         .any(|worker| !avoided.contains(&worker.id) && can_run(worker))

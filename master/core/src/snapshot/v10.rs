@@ -29,7 +29,10 @@ use crate::state::outages::Outages;
 use crate::state::secrets::AnnouncedSecrets;
 use crate::state::timeline::{Span, SpanEnd};
 use crate::state::times::RunTimes;
-use crate::state::{Job, KeptStages, Lifetime, Repeats, Reported, Reuse, Round, Stages, State};
+use crate::state::{
+    HealthRecords, Job, KeptStages, Lifetime, Opinions, Repeats, Reported, Reuse, Round, Stages,
+    State, StoreWait,
+};
 
 pub(super) const VERSION: u32 = 10;
 
@@ -72,6 +75,9 @@ enum Added<'s> {
     KeptStages(JobId, Cow<'s, KeptStages>),
     /// With the workers that have announced them, and the sequence number of each.
     Secrets(Arc<Announcement>, Vec<(WorkerId, u64)>),
+    Health(Cow<'s, HealthRecords>),
+    Opinions(JobId, Cow<'s, Opinions>),
+    StoreWait(JobId, Cow<'s, StoreWait>),
 }
 
 /// Appends version and body to `bytes`.
@@ -102,6 +108,9 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
         }
     }
     added.extend(secrets(state));
+    if state.health != HealthRecords::default() {
+        added.push(Added::Health(Cow::Borrowed(&state.health)));
+    }
     postcard::to_extend(&added, v9::encode_body(state, bytes))
         .expect("the state is integers, strings, sequences of known length and enums")
 }
@@ -207,6 +216,12 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
         }
         added.extend(times(active.mishaps.iter()).map(|times| Added::MishapTimes(id, times)));
         added.extend(reasons(active.mishaps.iter()).map(|all| Added::MishapReasons(id, all)));
+        if active.opinions != Opinions::default() {
+            added.push(Added::Opinions(id, Cow::Borrowed(&active.opinions)));
+        }
+        if let Some(wait) = &active.store_wait {
+            added.push(Added::StoreWait(id, Cow::Borrowed(wait)));
+        }
     }
     if job.reported != Reported::default() {
         added.push(Added::Reported(id, Cow::Borrowed(&job.reported)));
@@ -299,6 +314,13 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         }
         Added::KeptStages(id, kept) => job(state, id)?.kept_stages = kept.into_owned(),
         Added::Secrets(list, workers) => set_secrets(state, &list, workers)?,
+        Added::Health(health) => state.health = health.into_owned(),
+        Added::Opinions(id, opinions) => {
+            job(state, id)?.active_mut()?.opinions = opinions.into_owned();
+        }
+        Added::StoreWait(id, wait) => {
+            job(state, id)?.active_mut()?.store_wait = Some(wait.into_owned());
+        }
         Added::ReduceResets(id, resets) => job(state, id)?.reduce_resets = resets,
         Added::Reuse(id, reuse) => job(state, id)?.reuse = reuse.into_owned(),
         Added::RanOn(id, ran_on) => {

@@ -134,6 +134,12 @@ pub struct Active {
     /// What the step's plan has appended. Snapshots have it in their list of added fields.
     #[serde(skip)]
     pub stages: Stages,
+    /// What workers have seen differently. Snapshots have it in the same list, like the next.
+    #[serde(skip)]
+    pub(crate) opinions: super::Opinions,
+    /// Set while a store is away.
+    #[serde(skip)]
+    pub store_wait: Option<super::StoreWait>,
 }
 
 /// What remains of a job that has ended.
@@ -266,6 +272,8 @@ impl Active {
             numbers_from,
             unsettled: None,
             stages: Stages::default(),
+            opinions: super::Opinions::default(),
+            store_wait: None,
         }
     }
 

@@ -152,14 +152,15 @@ impl Job {
 }
 
 impl State {
-    /// Returns true if a dataset exists, and registered workers have all of its blocks.
+    /// Returns true if a dataset exists, and workers serve all of its blocks.
     pub(crate) fn is_readable(&self, dataset: DatasetId) -> bool {
         self.directory.get(dataset).is_some_and(|known| {
+            let is_served = |holder: &_| super::serves(self, *holder, known.job);
             known
                 .blocks
                 .rows()
                 .iter()
-                .all(|row| row.workers.iter().any(|worker| self.is_registered(*worker)))
+                .all(|row| row.workers.iter().any(is_served))
         })
     }
 

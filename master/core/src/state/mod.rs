@@ -12,6 +12,7 @@ mod column;
 pub(crate) mod credit;
 mod dataset;
 mod directory;
+mod health;
 mod history;
 mod idle;
 pub mod job;
@@ -20,6 +21,7 @@ mod keys;
 mod logs;
 mod member_keys;
 mod notice;
+mod opinions;
 pub(crate) mod outages;
 mod output;
 mod owners;
@@ -32,6 +34,7 @@ mod running_limit;
 pub(crate) mod secrets;
 mod shares;
 mod stages;
+mod store_wait;
 mod tasks;
 mod throughput;
 pub(crate) mod timeline;
@@ -56,6 +59,8 @@ pub use admission::{Admission, Member, Token};
 pub use credit::Credit;
 pub use dataset::{BlockRow, BlockTable, Dataset, FileList, Lifetime, Sealed};
 pub use directory::Directory;
+pub use health::HealthRecords;
+pub(crate) use health::{Overruling, serves};
 pub use history::History;
 pub use job::{Active, Ended, Job, JobEnd, Life, Phase, StoredBroadcast};
 pub(crate) use kept_stages::{FinishedStage, KeptStages};
@@ -63,6 +68,7 @@ pub(crate) use keys::indexed_key;
 pub use logs::{LogRow, Logs};
 pub use member_keys::MemberKey;
 pub use notice::{Notice, NoticeStage};
+pub(crate) use opinions::{Opinion, Opinions, others_to_ask};
 pub use output::DatasetOutput;
 pub use owners::{Lane, Owners, Turn, Usage};
 pub(crate) use owners::{OwnerUsage, turn_of};
@@ -74,6 +80,7 @@ pub use round::{Plan, PlanDraft, Round, Suspicion};
 pub use shares::Shares;
 pub(crate) use stages::PlanRelease;
 pub use stages::Stages;
+pub use store_wait::{StoreGate, StoreWait};
 pub use tasks::{AttemptLoss, Running, TaskState, TaskTable};
 pub use throughput::Throughput;
 pub use value::{Value, Values};
@@ -144,6 +151,9 @@ pub struct State {
     /// The shares of datasets and jobs.
     #[serde(skip)]
     pub(crate) shares: Shares,
+    /// What is wrong with registered workers.
+    #[serde(skip)]
+    pub(crate) health: HealthRecords,
     /// Workers of 0.1.0. An index that is derived when a snapshot is read.
     #[serde(skip)]
     pub(crate) older_workers: BTreeSet<WorkerId>,
@@ -237,6 +247,12 @@ impl State {
         self.stopped.contains(&worker)
     }
 
+    /// Returns what is wrong with registered workers.
+    #[must_use]
+    pub fn health(&self) -> &HealthRecords {
+        &self.health
+    }
+
     /// Returns the directory of datasets.
     #[must_use]
     pub fn directory(&self) -> &Directory {
@@ -318,14 +334,15 @@ impl State {
 
     /// Returns true if only the commit can still end this job (S11). This is the case while a
     /// commit attempt is granted. It is also the case after that attempt was lost, if a worker can
-    /// run another attempt to find out what the lost one did. If no worker can, the job may be
-    /// cancelled or failed even though its output may be visible; otherwise it would never end.
+    /// run another attempt to find out what the lost one did. If no worker can, or the store is
+    /// away, the job may be cancelled or failed even though its output may be visible; otherwise it
+    /// would never end.
     #[must_use]
     pub fn is_past_recall(&self, job: &Job) -> bool {
         job.active().is_some_and(|active| {
             let next = |worker: &Worker| self.may_grant_to(worker, job);
-            active.is_committing()
-                && (!active.commit.live(0).is_empty() || self.workers().any(next))
+            let can_find_out = active.store_wait.is_none() && self.workers().any(next);
+            active.is_committing() && (!active.commit.live(0).is_empty() || can_find_out)
         })
     }
 

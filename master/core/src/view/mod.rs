@@ -2,6 +2,7 @@
 //! as the age of a heartbeat. It fills them in itself.
 
 mod attempts;
+mod faults;
 mod find;
 mod mark;
 mod statement;
@@ -12,6 +13,7 @@ mod worker_queues;
 
 use vivat_shared::cause::JobFailure;
 use vivat_shared::compat;
+use vivat_shared::details::StoreGivenUp;
 use vivat_shared::ids::JobId;
 use vivat_shared::submission::Submission;
 use vivat_shared::view::{
@@ -168,6 +170,9 @@ fn unsettled(job: &Job) -> String {
         return String::new();
     };
     ended.unsettled_commit.map_or_else(String::new, |attempt| {
+        if job.reported.failure.get::<StoreGivenUp>().is_some() {
+            return format!("the output may still be visible: {attempt} got no answer");
+        }
         format!("the output may still be visible: {attempt} was lost while it committed")
     })
 }
@@ -233,6 +238,7 @@ pub fn workers(state: &State) -> Vec<WorkerView> {
 }
 
 fn worker_view(state: &State, worker: &Worker) -> WorkerView {
+    let health = state.health().get(worker.id).cloned();
     let (state, reason) = match &worker.presence {
         Presence::Registered { draining: false } => (WorkerState::Live, String::new()),
         Presence::Registered { draining: true } => (WorkerState::Draining, String::new()),
@@ -254,5 +260,6 @@ fn worker_view(state: &State, worker: &Worker) -> WorkerView {
         score: worker.throughput.score(),
         labels: worker.info.labels.clone(),
         reason,
+        health,
     }
 }

@@ -9,24 +9,30 @@ use vivat_shared::settings::HOURS_LABEL;
 use vivat_shared::shown::shown;
 use vivat_shared::view::WaitReason;
 
+use super::faults;
 use crate::limits::RETURN_WAIT_MS;
 use crate::scheduler::{
-    InputAvailability, LivenessView, WorkerLiveness, awaited_holder, has_resources, holders,
-    input_availability, missing_holders, permits_for_job, retry_availability,
+    InputAvailability, LivenessView, WorkerLiveness, avoided, awaited_holder, has_resources,
+    holders, input_availability, missing_holders, permits_for_job, retry_availability,
 };
 use crate::state::{Active, Job, Phase, State, Worker, turn_of};
 
 /// Maximum number of off-hours workers that an explanation names.
 const RESTING_NAMED_MAX: usize = 5;
 
-/// Returns why the next attempt of a job is not running. `None` if the job has ended, if it has no
-/// idle task, if its own attempts occupy the slots, or if there is room and the scheduler is about
-/// to use it.
+/// Returns why the next attempt of a job is not running, or that its last ones have stalled. `None`
+/// if the job has ended, if all its tasks run, if its own attempts occupy the slots, or if there is
+/// room and the scheduler is about to use it.
 #[must_use]
 pub fn wait_reason(state: &State, job: JobId, liveness: &LivenessView) -> Option<WaitReason> {
     let job = state.job(job)?;
     let active = job.active()?;
-    let next = next_task(active)?;
+    if faults::waits_for_store(state, active) {
+        return Some(WaitReason::StoreAway);
+    }
+    let Some(next) = next_task(active) else {
+        return faults::has_stalled_task(job, active, liveness).then_some(WaitReason::Stalled);
+    };
     let reason = reason_of(state, job, active, next, liveness)?;
     let is_working =
         active.running > 0 && matches!(reason, WaitReason::SlotsBusy | WaitReason::RunningLimit);
@@ -53,12 +59,28 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
     let Some(active) = job.active() else {
         return vec![format!("{} has ended and waits for nothing", job.id)];
     };
-    let Some(next) = next_task(active) else {
-        return vec![format!(
+    let mut lines = faults::explain(state, job, active, liveness);
+    if faults::waits_for_store(state, active) {
+        lines.push(format!("reason: {}", WaitReason::StoreAway.word()));
+    } else if let Some(next) = next_task(active) {
+        lines.extend(explain_next(state, job, active, next, liveness));
+    } else {
+        lines.push(format!(
             "no task of {} is idle: {} attempts are granted",
             job.id, active.running
-        )];
-    };
+        ));
+    }
+    lines
+}
+
+/// Returns one line for each constraint on the task that would be placed next.
+fn explain_next(
+    state: &State,
+    job: &Job,
+    active: &Active,
+    next: TaskId,
+    liveness: &LivenessView,
+) -> Vec<String> {
     let funnel = Funnel::new(state, job, active, next, liveness);
     // Control tasks and other tasks have separate slots and separate queues.
     let own = turn_of(job);
@@ -255,10 +277,9 @@ fn unmet(
     // If no worker permits the task, one gets it anyway and refuses it.
     let any_permits = accepting().any(|worker| permits_for_job(worker, job, next));
     let eligible = |worker: &Worker| !any_permits || permits_for_job(worker, job, next);
-    let avoided: Vec<WorkerId> = active
-        .table(next)
-        .map_or_else(Vec::new, |table| table.avoided(next.index).collect());
-    let is_avoided = |worker: &Worker| avoided.contains(&worker.id);
+    let avoided = avoided(active, next);
+    let is_avoided =
+        |worker: &Worker| avoided.contains(&worker.id) || state.health().is_unhealthy(worker.id);
     let spare = accepting().any(|worker| !is_avoided(worker) && eligible(worker));
     let open = |worker: &Worker| eligible(worker) && !(spare && is_avoided(worker));
     let has_room = |seen: &WorkerLiveness| {
@@ -280,7 +301,7 @@ fn unmet(
     let rests = |worker: &Worker| liveness.resting.contains(&worker.id);
     if accepting().all(|worker| rests(worker) || !open(worker)) {
         Some(WaitReason::OutsideHours)
-    } else if with_room().next().is_some() {
+    } else if with_room().any(|worker| !state.health().is_unhealthy(worker.id)) {
         Some(WaitReason::WorkersExcluded)
     } else {
         Some(WaitReason::SlotsBusy)
@@ -345,9 +366,7 @@ impl<'a> Funnel<'a> {
         let mut with_secrets = not_draining.clone();
         let secrets = retain_with_secrets(&mut with_secrets, job);
         let accepting = pass(&with_secrets, &|worker| has_resources(worker, &needs));
-        let avoided: Vec<WorkerId> = active
-            .table(next)
-            .map_or_else(Vec::new, |table| table.avoided(next.index).collect());
+        let avoided = avoided(active, next);
         let (mut permitting, mut settings) = (accepting.clone(), Vec::new());
         for rule in RULES {
             let before = permitting.len();

@@ -11,6 +11,7 @@ mod admission;
 pub mod build;
 mod data;
 pub mod details;
+mod faults;
 mod maps;
 mod render;
 mod seats;
@@ -21,7 +22,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use vivat_core::command::{Command, Grant, HeldSegments, LeaderRecord, Proposal, encoding};
-use vivat_core::{AttemptLiveness, LastTurns, Level, LivenessView, State, WorkerLiveness};
+use vivat_core::{AttemptLiveness, Level, LivenessView, State, WorkerLiveness};
 use vivat_shared::attempt::{
     ClosedBroadcast, FetchFailure, Outcome, OutputIdentity, PlanChunk, PlanFindings,
 };
@@ -37,6 +38,7 @@ use self::maps::{log_of, mapped};
 #[derive(Default)]
 pub struct Runner {
     state: State,
+    watch: faults::LeaderWatch,
     now_ms: u64,
     age_ms: u64,
     chunks: BTreeMap<AttemptId, Vec<PlanChunk>>,
@@ -139,6 +141,9 @@ impl Runner {
         if let Some(answer) = self.answer(&words) {
             return answer;
         }
+        if let Some(output) = self.run_fault(&words) {
+            return output;
+        }
         let command = admission::command(&words)
             .or_else(|| self.data_command(&words))
             .or_else(|| seats::command(&words, &self.state))
@@ -184,6 +189,7 @@ impl Runner {
         let mut violations = vivat_core::invariants::check(&self.state);
         violations.extend(vivat_core::invariants::check_step(&before, &self.state));
         assert!(violations.is_empty(), "{violations:#?}");
+        self.watch.note(&self.state, &applied.events, self.age_ms);
         let mut output = String::new();
         for reply in &applied.replies {
             writeln!(output, "{index}: {}", render::reply(reply)).unwrap();
@@ -307,7 +313,7 @@ impl Runner {
             attempt,
             worker,
             outcome,
-            run: details::report(words.option("tells", 0)),
+            run: faults::with_faults(details::report(words.option("tells", 0)), words),
         };
         match words.at(0) {
             "chunk" => Command::AppendPlan {
@@ -524,7 +530,6 @@ impl Runner {
             options.filter(move |(name, _)| name.starts_with(start))
         };
         LivenessView {
-            last_turns: LastTurns::default(),
             workers: of("worker-")
                 .map(|(name, value)| {
                     let worker = self.worker(name);
@@ -560,11 +565,13 @@ impl Runner {
                 })
                 .collect(),
             since_age_ms: words.option("watched", 0),
-            full: Default::default(),
             resting: of("worker-")
                 .filter(|(_, value)| ***value == *"rests")
                 .map(|(name, _)| words.value(name))
                 .collect(),
+            still: self.watch.0.still(),
+            readers: self.watch.0.readers(),
+            ..LivenessView::default()
         }
     }
 }

@@ -298,6 +298,7 @@ fn outcome_of(command: &Command, of: AttemptId, by: WorkerEpoch) -> Option<&Outc
         | Command::DropKeptTasks { .. }
         | Command::MoveSegments { .. }
         | Command::AnnounceSecrets { .. }
+        | Command::SetHealth { .. }
         | Command::ForgetJob { .. } => None,
     }
 }

@@ -259,6 +259,7 @@ impl Oracle {
                 | Command::DropKeptTasks { .. }
                 | Command::MoveSegments { .. }
                 | Command::AnnounceSecrets { .. }
+                | Command::SetHealth { .. }
                 | Command::ForgetJob { .. } => None,
             };
             let taken = !matches!(reply, Reply::Rejected(_));

@@ -75,6 +75,7 @@ impl Oracle {
             | Command::DropKeptTasks { .. }
             | Command::MoveSegments { .. }
             | Command::AnnounceSecrets { .. }
+            | Command::SetHealth { .. }
             | Command::ForgetJob { .. } => {}
         }
     }

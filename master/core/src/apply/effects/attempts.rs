@@ -13,6 +13,8 @@ use super::history::{note_accepted, note_mishap, note_pace};
 use super::reading::replace_earlier;
 use super::repeats::note_counters;
 use crate::apply::Context;
+use crate::apply::second_opinion::settle_opinions;
+use crate::apply::store_outage::end_store_wait;
 use crate::command::Event;
 use crate::state::timeline::SpanEnd;
 use crate::state::{Active, AttemptLoss, Job, JobEnd, Running, State};
@@ -51,6 +53,8 @@ pub(in crate::apply) fn accept(
     counters: &Counters,
     run: &RunReport,
 ) {
+    settle_opinions(context.state, attempt.task, worker.worker, run);
+    end_store_wait(context.state, attempt);
     note_pace(context.state, attempt, worker);
     note_accepted(context.state, attempt);
     give_credit(

@@ -36,4 +36,4 @@ pub(super) use rounds::{close_round, end_work, fail_job, keep_broadcast, let_go,
 pub(super) use stages::{
     begin_stage, has_lost_input, known_reason, plan_again, replan_lost_stages,
 };
-pub(super) use workers::{expire, forget_worker};
+pub(super) use workers::{expire, forget_worker, lose_segments};

@@ -19,7 +19,7 @@ use super::rounds::resume_work;
 use super::{Lost, charge_loss, end_job};
 use crate::apply::Context;
 use crate::command::Event;
-use crate::state::{BlockTable, Dataset, FileList, Job, JobEnd, Lifetime, Sealed, State};
+use crate::state::{BlockTable, Dataset, FileList, Job, JobEnd, Lifetime, Sealed, State, serves};
 
 /// Returns the name of a job's output, if the output is a dataset.
 pub(in crate::apply) fn output_name(job: &Job) -> Option<String> {
@@ -246,11 +246,11 @@ pub(in crate::apply) fn lose_outputs(
     resume_work(context, job);
 }
 
-/// Returns the partitions of a job's output that have a block without a registered holder.
+/// Returns the partitions of a job's output that have a block which no worker serves.
 pub(super) fn lost_parts(state: &State, job: JobId) -> Vec<u32> {
     let is_lost = |block: &ReplicatedBlock| {
         let mut workers = block.workers.iter();
-        !workers.any(|worker| state.is_registered(*worker))
+        !workers.any(|worker| serves(state, *worker, Some(job)))
     };
     let active = state.job(job).and_then(Job::active);
     let output = active.and_then(|active| active.output.as_ref());

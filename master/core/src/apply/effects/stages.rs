@@ -24,7 +24,7 @@ use crate::apply::Context;
 use crate::command::Event;
 use crate::level::Level;
 use crate::limits::RETRY_NUMBER_MAX;
-use crate::state::{Active, Job, Phase, Round, Stages, State, TaskTable, Worker};
+use crate::state::{Active, Job, Phase, Round, Stages, State, TaskTable, Worker, serves};
 
 /// The counters of a survey that stay. Later stages read the same records and bytes again.
 const SURVEY_COUNTERS: [&str; 3] = [
@@ -303,7 +303,7 @@ fn replan_if_lost(context: &mut Context<'_>, id: JobId) {
     }
 }
 
-/// Returns true if the current stage reads a block of the job's own that no registered worker has.
+/// Returns true if the current stage reads a block of the job's own that no worker serves.
 pub(in crate::apply) fn has_lost_input(state: &State, active: &Active) -> bool {
     let Some((_, stage)) = active.stage() else {
         return false;
@@ -312,5 +312,6 @@ pub(in crate::apply) fn has_lost_input(state: &State, active: &Active) -> bool {
     let datasets = read.chain(active.stages.plan.dataset());
     let datasets = datasets.filter_map(|dataset| state.directory.get(dataset));
     let mut rows = datasets.flat_map(|dataset| dataset.blocks.rows());
-    rows.any(|row| !row.workers.iter().any(|it| state.is_registered(*it)))
+    let job = Some(active.round().id.job);
+    rows.any(|row| !row.workers.iter().any(|holder| serves(state, *holder, job)))
 }

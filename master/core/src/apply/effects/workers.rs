@@ -58,7 +58,7 @@ pub(in crate::apply) fn expire(
     let jobs: Vec<JobId> = context.state.active.iter().copied().collect();
     for job in jobs {
         lose_outputs(context, job, worker, None);
-        lose_segments(context, job, worker);
+        lose_segments(context, job, worker, true);
     }
 }
 
@@ -86,6 +86,7 @@ fn mark_lost(
         age_ms,
     };
     let running = std::mem::take(&mut known.running);
+    state.health.forget(worker.worker);
     state.lost.insert(order, worker.worker);
     let is_full = state.lost.len() > WORKERS_LOST_MAX;
     let oldest = state.lost.values().next().copied().filter(|_| is_full);
@@ -216,7 +217,14 @@ fn charge_crash(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpo
     true
 }
 
-fn lose_segments(context: &mut Context<'_>, job: JobId, worker: WorkerEpoch) {
+/// Runs the maps again whose needed segments are on this worker. If `restorable` is set, the worker
+/// may return with them.
+pub(in crate::apply) fn lose_segments(
+    context: &mut Context<'_>,
+    job: JobId,
+    worker: WorkerEpoch,
+    restorable: bool,
+) {
     let Some(active) = context.state.job(job).and_then(Job::active) else {
         return;
     };
@@ -241,6 +249,6 @@ fn lose_segments(context: &mut Context<'_>, job: JobId, worker: WorkerEpoch) {
         })
         .collect();
     for map in lost {
-        lose_map(context, map, worker, true);
+        lose_map(context, map, worker, restorable);
     }
 }

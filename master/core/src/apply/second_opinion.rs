@@ -1,0 +1,168 @@
+//! Decides whether one worker's view of files, keys and commands is the last word.
+//!
+//! It is not, if another worker can look. The failure is final when two workers have failed on the
+//! same thing. After the plan, one of them must be the planner, because it has seen the files:
+//! absence never overrules presence.
+
+use vivat_shared::cause::FailureCause;
+use vivat_shared::details::{Absence, Inputs, OverruledWorker, StoreOutage};
+use vivat_shared::ids::{TaskId, TaskKind, WorkerId};
+use vivat_shared::limits::STATUS_BYTES_MAX;
+use vivat_shared::run_time::RunReport;
+use vivat_shared::shown::{shorten, shown};
+
+use crate::level::Level;
+use crate::state::{Job, Opinion, Overruling, State, others_to_ask};
+
+/// What follows from a failure that may depend on the machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Doubt {
+    /// The failure counts like any other.
+    None,
+    /// It is recorded as an opinion, and the task goes to another worker.
+    Recorded,
+    /// There is no room to record it. The task still goes to another worker.
+    Unrecorded,
+}
+
+/// Records a failure as an opinion, unless it is the last word.
+pub(super) fn doubt_failure(
+    state: &mut State,
+    task: TaskId,
+    worker: WorkerId,
+    cause: &FailureCause,
+    run: &RunReport,
+) -> Doubt {
+    let Some(subject) = cause.machine_subject().map(bounded) else {
+        return Doubt::None;
+    };
+    // A store that is away is away for everybody.
+    if state.level < Level::V0_6 || run.details.get::<StoreOutage>().is_some() {
+        return Doubt::None;
+    }
+    let job = state.job(task.round.job);
+    if job.is_none_or(|job| is_last_word(state, job, task, worker, &subject)) {
+        return Doubt::None;
+    }
+
+    let opinion = Opinion {
+        worker,
+        subjects: vec![subject],
+        saw: bounded(&cause.to_string()),
+        is_failure: true,
+        age_ms: state.age_ms,
+    };
+    let active = state.active_mut(task.round.job);
+    if active.is_some_and(|active| active.opinions.add(task, opinion)) {
+        Doubt::Recorded
+    } else {
+        Doubt::Unrecorded
+    }
+}
+
+fn is_last_word(state: &State, job: &Job, task: TaskId, worker: WorkerId, subject: &str) -> bool {
+    let Some(opinions) = job.active().map(|active| &active.opinions) else {
+        return true;
+    };
+    let others = || others_to_ask(state, job, worker);
+    if !opinions.has_room_for(task, worker) || others().next().is_none() {
+        return true;
+    }
+    let is_confirmed = opinions
+        .about(task)
+        .iter()
+        .any(|earlier| earlier.subjects.iter().any(|known| known == subject));
+    let planner = opinions.unasked_planner(task);
+    is_confirmed && !others().any(|other| Some(other.id) == planner)
+}
+
+/// Records what a plan has found absent, if that is why it was handed back.
+pub(super) fn doubt_absences(state: &mut State, task: TaskId, worker: WorkerId, run: &RunReport) {
+    let subjects = absences(run);
+    let Some(first) = subjects.first() else {
+        return;
+    };
+    if state.level < Level::V0_6 {
+        return;
+    }
+    let opinion = Opinion {
+        worker,
+        saw: describe_absence(first),
+        subjects,
+        is_failure: false,
+        age_ms: state.age_ms,
+    };
+    if let Some(active) = state.active_mut(task.round.job)
+        && active.opinions.has_room_for(task, worker)
+    {
+        active.opinions.add(task, opinion);
+    }
+}
+
+/// Overrules the workers that have missed something which an accepted attempt has found.
+pub(super) fn settle_opinions(state: &mut State, task: TaskId, witness: WorkerId, run: &RunReport) {
+    if state.level < Level::V0_6 {
+        return;
+    }
+    let (job, age_ms) = (task.round.job, state.age_ms);
+    let Some(active) = state.active_mut(job) else {
+        return;
+    };
+    if task.kind == TaskKind::Plan {
+        active.opinions.planner = Some(witness);
+    }
+
+    for opinion in active.opinions.settle(task) {
+        let Some(saw) = refuted(&opinion, run).filter(|_| opinion.worker != witness) else {
+            continue;
+        };
+        if let Some(active) = state.active_mut(job) {
+            active.opinions.overruled.insert(opinion.worker);
+        }
+        if let Some(reported) = state.reported_mut(job) {
+            reported.lasting.add(&OverruledWorker {
+                worker: opinion.worker.0,
+                saw,
+                witness: witness.0,
+            });
+        }
+        if state.is_registered(opinion.worker) {
+            let overruling = Overruling {
+                job,
+                witness,
+                age_ms,
+            };
+            state.health.overruled.insert(opinion.worker, overruling);
+        }
+    }
+}
+
+/// Returns what an opinion has claimed and an accepted report refutes; `None` if they agree.
+fn refuted(opinion: &Opinion, accepted: &RunReport) -> Option<String> {
+    if opinion.is_failure {
+        // Under `--keep-going`, the accepted attempt may have failed on the same input.
+        let has_failed_too = accepted.details.sums::<Inputs>().failed > 0;
+        return (!has_failed_too).then(|| opinion.saw.clone());
+    }
+    let confirmed = absences(accepted);
+    let mut subjects = opinion.subjects.iter();
+    let found = subjects.find(|subject| !confirmed.contains(subject))?;
+    Some(describe_absence(found))
+}
+
+fn absences(run: &RunReport) -> Vec<String> {
+    run.details
+        .all::<Absence>()
+        .map(|absence| absence.place)
+        .collect()
+}
+
+fn describe_absence(place: &str) -> String {
+    bounded(&format!("nothing at {}", shown(place)))
+}
+
+fn bounded(text: &str) -> String {
+    let mut text = text.to_owned();
+    shorten(&mut text, STATUS_BYTES_MAX);
+    text
+}

@@ -1,0 +1,56 @@
+//! Keeps the first records that a job's tasks have skipped, and enforces the job's limit on them.
+
+use vivat_shared::attempt::SkippedRecord;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::ids::{AttemptId, TaskKind};
+use vivat_shared::limits::{SKIPPED_BYTES_MAX, SKIPPED_RECORDS_MAX, SKIPPED_TEXT_BYTES_MAX};
+
+use super::Context;
+use super::effects::{fail_job, keep_first};
+use crate::level::Level;
+
+/// Adds the first skipped records to the job's list. Fails the job if it has skipped too many.
+pub(super) fn note_skipped(
+    context: &mut Context<'_>,
+    attempt: AttemptId,
+    skipped: &[SkippedRecord],
+) {
+    let keeps_first = context.state.level() >= Level::V0_2;
+    // Only these records have their reason in the log, and so on all masters.
+    let has_reasons = context.state.level() >= Level::V0_3 && attempt.task.kind == TaskKind::Map;
+    let Some(job) = context.state.job_mut(attempt.job()) else {
+        return;
+    };
+    for record in skipped {
+        let mut record = bounded(record);
+        record.passed_over = record.passed_over.filter(|_| has_reasons);
+        // Reruns and later rounds skip the same records again.
+        let is_told = keeps_first && keep_first(&mut job.skipped, &record);
+        if !is_told && job.skipped.len() < SKIPPED_RECORDS_MAX && !job.skipped.contains(&record) {
+            job.skipped.push(record);
+        }
+    }
+    let (skipped, skipped_max) = (job.skipped_records, job.spec.skipped_max);
+    if skipped > skipped_max {
+        let cause = FailureCause::TooManySkipped {
+            skipped,
+            skipped_max,
+        };
+        fail_job(context, attempt.job(), cause);
+    }
+}
+
+fn bounded(record: &SkippedRecord) -> SkippedRecord {
+    let text = |text: &String| {
+        let end = text.floor_char_boundary(SKIPPED_TEXT_BYTES_MAX);
+        text[..end].to_owned()
+    };
+    let bytes = record.bytes.len().min(SKIPPED_BYTES_MAX);
+    SkippedRecord {
+        display: text(&record.display),
+        offset: record.offset,
+        bytes: record.bytes[..bytes].to_vec(),
+        problem: text(&record.problem),
+        passed_over: record.passed_over,
+    }
+}

@@ -1,0 +1,77 @@
+//! Makes a job wait if an attempt has failed because a store is away.
+//!
+//! Such an attempt counts as handed back. When the job has waited as long as it may, the next such
+//! failure ends it.
+
+use vivat_shared::details::{StoreAnswered, StoreGivenUp, StoreOutage};
+use vivat_shared::ids::{AttemptId, JobId};
+use vivat_shared::limits::STATUS_BYTES_MAX;
+use vivat_shared::run_time::RunReport;
+use vivat_shared::shown::shorten;
+use vivat_shared::task_settings::outage_wait_ms;
+
+use crate::level::Level;
+use crate::state::{Job, State, StoreWait};
+
+/// What a job does about a store that is away.
+pub(super) enum OutageResponse {
+    /// It waits.
+    Wait,
+    /// It has waited for as long as it may.
+    GiveUp(StoreGivenUp),
+}
+
+/// Begins or continues the wait. Returns `None` if the failure is not that of an outage.
+pub(super) fn note_outage(state: &mut State, id: JobId, run: &RunReport) -> Option<OutageResponse> {
+    if state.level < Level::V0_6 {
+        return None;
+    }
+    let mut outage = run.details.get::<StoreOutage>()?;
+    let job = state.job(id)?;
+    if !is_believed(job, &outage) {
+        return None;
+    }
+    let (age_ms, limit_ms) = (state.age_ms, outage_wait_ms(job.current_step()?));
+    shorten(&mut outage.store, STATUS_BYTES_MAX);
+    shorten(&mut outage.answer, STATUS_BYTES_MAX);
+
+    let store_wait = &mut state.active_mut(id)?.store_wait;
+    let waited_ms = store_wait
+        .as_ref()
+        .map_or(0, |wait| age_ms.saturating_sub(wait.since_age_ms));
+    if waited_ms >= limit_ms {
+        let store = outage.store;
+        return Some(OutageResponse::GiveUp(StoreGivenUp { store, waited_ms }));
+    }
+    let wait = store_wait.get_or_insert_with(|| StoreWait::new(age_ms));
+    wait.store = outage.store;
+    wait.answer = outage.answer;
+    wait.note_failure(id, age_ms, limit_ms);
+    Some(OutageResponse::Wait)
+}
+
+/// Returns false if the store may just have a wrong address: it has never answered this job.
+fn is_believed(job: &Job, outage: &StoreOutage) -> bool {
+    let mut answered = job.reported.lasting.all::<StoreAnswered>();
+    let wait = job.active().and_then(|active| active.store_wait.as_ref());
+    outage.is_certain
+        || wait.is_some_and(|wait| wait.store == outage.store)
+        || answered.any(|known| known.store == outage.store)
+}
+
+/// Ends the wait, if this accepted attempt was granted as a try or after one. An older attempt may
+/// have been done with the store before the outage.
+pub(super) fn end_store_wait(state: &mut State, attempt: AttemptId) {
+    let has_tried = |job: &Job| {
+        let active = job.active()?;
+        let try_age_ms = active.store_wait.as_ref()?.try_age_ms?;
+        let table = active.table(attempt.task)?;
+        let granted_ms = table.granted_at_ms(attempt.task.index, attempt.number)?;
+        Some(granted_ms >= job.since_submission_ms(try_age_ms))
+    };
+    if state.job(attempt.job()).and_then(has_tried) == Some(true)
+        && let Some(active) = state.active_mut(attempt.job())
+    {
+        active.store_wait = None;
+    }
+}

@@ -1,0 +1,407 @@
+//! Judges the health of workers, from their heartbeats and from how their attempts end.
+//!
+//! A [`Watch`] is a leader's soft state. It only proposes changes: the log decides, and a new leader
+//! collects its own evidence. Time is an argument, as the cluster's age in milliseconds.
+//!
+//! Load is no evidence. A worker becomes unhealthy only if its own disk check fails, if others
+//! cannot reach it, or if a task has stalled there and has run without a stall elsewhere.
+
+mod links;
+mod readers;
+mod still;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use vivat_shared::health::{
+    Health, HealthCause, HealthStatus, STALLED_AFTER_MS, Stillness, describe_ms,
+};
+use vivat_shared::ids::{AttemptId, Epoch, TaskId, TaskKind, WorkerEpoch, WorkerId};
+
+use self::links::Links;
+pub use self::links::peers;
+pub use self::readers::LastReaders;
+pub use self::still::StillAttempts;
+use crate::level::Level;
+use crate::state::{State, Worker};
+
+/// For how long an unhealthy worker's checks must be good before its trial.
+const RECOVERY_MS: u64 = 60_000;
+
+/// Each relapse doubles that time, up to this many times: 16 minutes.
+const RELAPSES_MAX: u32 = 4;
+
+/// A worker's relapses are forgotten after this long without one: an hour.
+const RELAPSE_MEMORY_MS: u64 = 60 * 60 * 1_000;
+
+/// For how long a worker stays impaired after it was overruled: ten minutes.
+const OVERRULED_FOR_MS: u64 = 10 * 60 * 1_000;
+
+/// For how long a stall waits for its task to succeed elsewhere: an hour.
+const STALL_MEMORY_MS: u64 = 60 * 60 * 1_000;
+
+/// For how long a proven stall counts against its worker. That covers a lost proposal.
+const STRIKE_MS: u64 = 10_000;
+
+/// A longer time between two heartbeats means that the worker was away. An idle worker of a large
+/// cluster sends one every ten seconds.
+const HEARTBEAT_GAP_MAX_MS: u64 = 11_000;
+
+/// What one heartbeat says about its worker.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Checks {
+    /// Why it cannot write to its directory.
+    pub disk_problem: Option<String>,
+    /// Threads that do not stop.
+    pub threads_stuck: u32,
+    /// For how many milliseconds its calls of each peer have failed; 0 if they are answered.
+    pub peers: Vec<(WorkerEpoch, u64)>,
+    /// Its running attempts.
+    pub attempts: Vec<(AttemptId, Stillness)>,
+}
+
+/// What the leader remembers about one epoch of a worker.
+#[derive(Debug)]
+struct Seen {
+    epoch: Epoch,
+    checks: Checks,
+    heard_ms: u64,
+    /// Since when its heartbeats have come without a gap.
+    steady_since_ms: u64,
+    /// When a stall was last proven against it, and the reason.
+    strike: Option<(u64, String)>,
+    /// When there last was evidence against it, or this leader first heard it.
+    bad_ms: u64,
+    /// When it last became unhealthy, and how often it had before.
+    excluded: Option<(u64, u32)>,
+    /// When its trial began, and whether an attempt has succeeded since.
+    trial: Option<(u64, bool)>,
+}
+
+/// An attempt that has stalled, and whose task has not succeeded yet.
+#[derive(Debug, Clone, Copy)]
+struct Stall {
+    worker: WorkerEpoch,
+    still_ms: u64,
+    seen_ms: u64,
+}
+
+/// Evidence against a worker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Finding {
+    cause: HealthCause,
+    reason: String,
+}
+
+impl Finding {
+    fn with_status(self, status: HealthStatus, now_ms: u64) -> Health {
+        Health {
+            status,
+            cause: self.cause,
+            reason: self.reason,
+            since_ms: now_ms,
+        }
+    }
+}
+
+/// A leader's evidence about all workers.
+#[derive(Debug)]
+pub struct Watch {
+    /// Divides all times. It is 1 except in tests.
+    speed: u64,
+    workers: BTreeMap<WorkerId, Seen>,
+    stalls: BTreeMap<AttemptId, Stall>,
+    still: Arc<StillAttempts>,
+    readers: Arc<LastReaders>,
+}
+
+impl Watch {
+    /// Begins without evidence. All times are divided by `speed`.
+    #[must_use]
+    pub fn new(speed: u64) -> Self {
+        Self {
+            speed: speed.max(1),
+            workers: BTreeMap::new(),
+            stalls: BTreeMap::new(),
+            still: Arc::default(),
+            readers: Arc::default(),
+        }
+    }
+
+    /// Returns the attempts that made no progress at the last call of [`Self::judge`].
+    #[must_use]
+    pub fn still(&self) -> Arc<StillAttempts> {
+        Arc::clone(&self.still)
+    }
+
+    /// Returns which worker has read each place lately.
+    #[must_use]
+    pub fn readers(&self) -> Arc<LastReaders> {
+        Arc::clone(&self.readers)
+    }
+
+    /// Records a heartbeat.
+    pub fn note_heartbeat(&mut self, worker: WorkerEpoch, checks: Checks, age_ms: u64) {
+        let first = || Seen {
+            epoch: worker.epoch,
+            checks: Checks::default(),
+            heard_ms: age_ms,
+            steady_since_ms: age_ms,
+            strike: None,
+            bad_ms: age_ms,
+            excluded: None,
+            trial: None,
+        };
+        let seen = self.workers.entry(worker.worker).or_insert_with(first);
+        if seen.epoch != worker.epoch {
+            *seen = first();
+        }
+        if age_ms.saturating_sub(seen.heard_ms) > HEARTBEAT_GAP_MAX_MS {
+            seen.steady_since_ms = age_ms;
+        }
+        seen.heard_ms = age_ms;
+
+        for &(attempt, stillness) in &checks.attempts {
+            let still_ms = stillness.still_ms;
+            if stillness.waits_for.is_none() && still_ms >= STALLED_AFTER_MS / self.speed {
+                let stall = Stall {
+                    worker,
+                    still_ms,
+                    seen_ms: age_ms,
+                };
+                self.stalls.insert(attempt, stall);
+            } else if self.stalls.remove(&attempt).is_some() {
+                // It has gone on by itself, so this task stalls for a reason of its own.
+                self.stalls.retain(|other, _| other.task != attempt.task);
+            }
+        }
+        seen.checks = checks;
+    }
+
+    /// Records that an attempt was accepted. That ends a trial, and proves the stalls of its task
+    /// against their workers, unless this attempt has stalled, too.
+    pub fn note_accepted(&mut self, attempt: AttemptId, worker: WorkerEpoch, age_ms: u64) {
+        if let Some((_, has_succeeded)) = self.seen_mut(worker).and_then(|seen| seen.trial.as_mut())
+        {
+            *has_succeeded = true;
+        }
+        let stalls = self.take_stalls(attempt.task);
+        if stalls.iter().any(|(stalled, _)| *stalled == attempt) {
+            return;
+        }
+        for (stalled, stall) in stalls {
+            if stall.worker.worker != worker.worker
+                && let Some(seen) = self.seen_mut(stall.worker)
+            {
+                let (time, winner) = (describe_ms(stall.still_ms), worker.worker);
+                let reason = format!(
+                    "{stalled} made no progress there for {time}, and its task succeeded on {winner}"
+                );
+                seen.strike = Some((age_ms, reason));
+            }
+        }
+    }
+
+    /// Records that a worker has listed the inputs of a job, if this attempt is the first plan.
+    pub fn note_plan(&mut self, state: &State, attempt: AttemptId, worker: WorkerId) {
+        if attempt.task.kind == TaskKind::Plan
+            && attempt.task.round.step == 0
+            && let Some(job) = state.job(attempt.job())
+            && self.readers.get(&job.spec) != Some(worker)
+        {
+            Arc::make_mut(&mut self.readers).note(&job.spec, worker);
+        }
+    }
+
+    /// Returns the workers whose records should change, with their new ones. `now_ms` is in
+    /// milliseconds since 1970.
+    pub fn judge(
+        &mut self,
+        state: &State,
+        age_ms: u64,
+        now_ms: u64,
+    ) -> Vec<(WorkerEpoch, Option<Health>)> {
+        self.workers
+            .retain(|worker, seen| state.current_epoch(*worker) == Some(seen.epoch));
+        self.stalls
+            .retain(|_, stall| age_ms < stall.seen_ms + STALL_MEMORY_MS);
+        self.still = Arc::new(StillAttempts::new(&self.workers, self.speed));
+        if state.level() < Level::V0_6 {
+            return Vec::new();
+        }
+
+        let links = Links::new(&self.workers, self.speed);
+        let unhealthy = |worker: &&Worker| state.health().is_unhealthy(worker.id);
+        let registered = state.workers().filter(|worker| worker.is_registered());
+        let mut round = Judgement {
+            state,
+            links: &links,
+            exclusions_left: (registered.count() / 2)
+                .saturating_sub(state.workers().filter(unhealthy).count()),
+            speed: self.speed,
+            age_ms,
+            now_ms,
+        };
+        let mut changes = Vec::new();
+        for (&worker, seen) in &mut self.workers {
+            let wanted = round.decide(worker, seen);
+            let kind = |health: &Health| (health.status, health.cause);
+            if wanted.as_ref().map(kind) != state.health().get(worker).map(kind) {
+                let epoch = seen.epoch;
+                changes.push((WorkerEpoch { worker, epoch }, wanted));
+            }
+        }
+        changes
+    }
+
+    fn seen_mut(&mut self, worker: WorkerEpoch) -> Option<&mut Seen> {
+        self.workers
+            .get_mut(&worker.worker)
+            .filter(|seen| seen.epoch == worker.epoch)
+    }
+
+    fn take_stalls(&mut self, task: TaskId) -> Vec<(AttemptId, Stall)> {
+        let attempt = |number| AttemptId { task, number };
+        self.stalls
+            .extract_if(attempt(0)..=attempt(u16::MAX), |_, _| true)
+            .collect()
+    }
+}
+
+/// One pass over all workers.
+struct Judgement<'a> {
+    state: &'a State,
+    links: &'a Links,
+    /// How many more workers may become unhealthy on the word of others.
+    exclusions_left: usize,
+    speed: u64,
+    age_ms: u64,
+    now_ms: u64,
+}
+
+impl Judgement<'_> {
+    /// Returns the record that a worker should have now.
+    fn decide(&mut self, worker: WorkerId, seen: &mut Seen) -> Option<Health> {
+        let current = self.state.health().get(worker);
+        if !self.state.health().is_on_trial(worker) {
+            seen.trial = None;
+        }
+        if let Some(finding) = self.find_grave(worker, seen) {
+            seen.bad_ms = self.age_ms;
+            return Some(self.exclude(worker, seen, finding));
+        }
+        let Some(current) = current else {
+            return self.find_minor(worker, seen);
+        };
+
+        let good_ms = seen.heard_ms.saturating_sub(seen.bad_ms);
+        let relapses = seen.excluded.map_or(0, |(_, relapses)| relapses);
+        match current.status {
+            HealthStatus::Unhealthy if good_ms < (RECOVERY_MS << relapses) / self.speed => {
+                Some(current.clone())
+            }
+            HealthStatus::Unhealthy => {
+                seen.trial = Some((self.age_ms, false));
+                Some(Health {
+                    status: HealthStatus::OnTrial,
+                    since_ms: self.now_ms,
+                    ..current.clone()
+                })
+            }
+            HealthStatus::OnTrial if !self.has_passed_trial(seen) => Some(current.clone()),
+            // It was spared only because too many are excluded.
+            HealthStatus::Impaired
+                if current.cause == HealthCause::Stalled && good_ms < RECOVERY_MS / self.speed =>
+            {
+                Some(current.clone())
+            }
+            HealthStatus::OnTrial | HealthStatus::Impaired => self.find_minor(worker, seen),
+        }
+    }
+
+    /// Returns the evidence for which a worker should get no work.
+    fn find_grave(&self, worker: WorkerId, seen: &Seen) -> Option<Finding> {
+        if let Some(problem) = &seen.checks.disk_problem {
+            return Some(Finding {
+                cause: HealthCause::Disk,
+                reason: problem.clone(),
+            });
+        }
+        if let Some(reason) = self.links.isolation(worker) {
+            let cause = HealthCause::Unreachable;
+            return Some(Finding { cause, reason });
+        }
+        let (struck_ms, reason) = seen.strike.as_ref()?;
+        (self.age_ms <= struck_ms + STRIKE_MS / self.speed).then(|| Finding {
+            cause: HealthCause::Stalled,
+            reason: reason.clone(),
+        })
+    }
+
+    /// Returns the record for evidence that somebody should see, but that excludes nobody.
+    fn find_minor(&self, worker: WorkerId, seen: &Seen) -> Option<Health> {
+        let overruling = self.state.health().overruled.get(&worker);
+        let finding = if let Some(reason) = self.links.broken_link(worker) {
+            let cause = HealthCause::Unreachable;
+            Finding { cause, reason }
+        } else if let Some(overruling) = overruling
+            && self.age_ms < overruling.age_ms + OVERRULED_FOR_MS / self.speed
+        {
+            // Everybody sees this text, so it names no path. The job's remark does.
+            let reason = format!(
+                "it could not find, read or write what {} could, in {}",
+                overruling.witness, overruling.job
+            );
+            let cause = HealthCause::Overruled;
+            Finding { cause, reason }
+        } else if let count @ 1.. = seen.checks.threads_stuck {
+            Finding {
+                cause: HealthCause::StuckThreads,
+                reason: format!("{count} of its threads did not stop with their attempts"),
+            }
+        } else {
+            return None;
+        };
+        Some(finding.with_status(HealthStatus::Impaired, self.now_ms))
+    }
+
+    /// Returns the record for a worker with grave evidence against it.
+    fn exclude(&mut self, worker: WorkerId, seen: &mut Seen, mut finding: Finding) -> Health {
+        if self.state.health().is_unhealthy(worker) {
+            return finding.with_status(HealthStatus::Unhealthy, self.now_ms);
+        }
+        if finding.cause != HealthCause::Disk && self.exclusions_left == 0 {
+            finding.reason.push_str(
+                "; it still gets work, because the fault may be elsewhere: more than half of the \
+                 workers would be unhealthy",
+            );
+            return finding.with_status(HealthStatus::Impaired, self.now_ms);
+        }
+
+        self.exclusions_left = self.exclusions_left.saturating_sub(1);
+        let relapses = match seen.excluded {
+            Some((at_ms, earlier)) if self.age_ms < at_ms + RELAPSE_MEMORY_MS / self.speed => {
+                RELAPSES_MAX.min(earlier + 1)
+            }
+            Some(_) | None => 0,
+        };
+        seen.excluded = Some((self.age_ms, relapses));
+        finding.with_status(HealthStatus::Unhealthy, self.now_ms)
+    }
+
+    /// Returns true if the trial task has succeeded. One that takes hours passes when it has made
+    /// progress for a while.
+    fn has_passed_trial(&self, seen: &mut Seen) -> bool {
+        let is_idle = seen.checks.attempts.is_empty();
+        let (since_ms, has_succeeded) = seen.trial.get_or_insert((self.age_ms, false));
+        if is_idle {
+            *since_ms = self.age_ms;
+        }
+        let is_moving = |(_, stillness): &(AttemptId, Stillness)| {
+            stillness.waits_for.is_some() || stillness.still_ms < STALLED_AFTER_MS / self.speed
+        };
+        *has_succeeded
+            || self.age_ms >= *since_ms + RECOVERY_MS / self.speed
+                && seen.checks.attempts.iter().all(is_moving)
+    }
+}

@@ -1,0 +1,79 @@
+//! The running attempts that make no progress, as their workers have last reported them.
+
+use std::collections::BTreeMap;
+
+use vivat_shared::health::{STALLED_AFTER_MS, Stillness};
+use vivat_shared::ids::{AttemptId, JobId, WorkerEpoch, WorkerId};
+
+use super::Seen;
+
+/// An attempt is listed after this long without progress. On a worker that is known to be
+/// unhealthy, that is enough to move it.
+const STILL_AFTER_MS: u64 = 5_000;
+
+/// The attempts that have been still for a few seconds, by job. Some may have ended since.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct StillAttempts {
+    stalled_after_ms: u64,
+    jobs: BTreeMap<JobId, BTreeMap<AttemptId, (WorkerEpoch, Stillness)>>,
+}
+
+impl StillAttempts {
+    pub(super) fn new(workers: &BTreeMap<WorkerId, Seen>, speed: u64) -> Self {
+        let mut still = Self {
+            stalled_after_ms: STALLED_AFTER_MS / speed,
+            jobs: BTreeMap::new(),
+        };
+        for (&worker, seen) in workers {
+            let epoch = seen.epoch;
+            for &(attempt, stillness) in &seen.checks.attempts {
+                if stillness.still_ms >= STILL_AFTER_MS / speed {
+                    let of_job = still.jobs.entry(attempt.job()).or_default();
+                    of_job.insert(attempt, (WorkerEpoch { worker, epoch }, stillness));
+                }
+            }
+        }
+        still
+    }
+
+    /// Returns true if no attempt is still.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.jobs.is_empty()
+    }
+
+    /// Returns true if an attempt has been still for a few seconds, and waits for nothing.
+    pub(crate) fn is_still(&self, attempt: AttemptId) -> bool {
+        self.get(attempt)
+            .is_some_and(|stillness| stillness.waits_for.is_none())
+    }
+
+    /// Returns true if an attempt has been still for so long that it has stalled.
+    pub(crate) fn is_stalled(&self, attempt: AttemptId) -> bool {
+        self.get(attempt)
+            .is_some_and(|stillness| stillness.still_ms >= self.stalled_after_ms)
+    }
+
+    /// Returns all such attempts, whatever they wait for.
+    pub(crate) fn stalled(&self) -> impl Iterator<Item = (AttemptId, WorkerEpoch, Stillness)> {
+        self.jobs.keys().flat_map(|job| self.stalled_in(*job))
+    }
+
+    /// Returns those of one job.
+    pub fn stalled_in(
+        &self,
+        job: JobId,
+    ) -> impl Iterator<Item = (AttemptId, WorkerEpoch, Stillness)> {
+        self.jobs
+            .get(&job)
+            .into_iter()
+            .flatten()
+            .filter(|(_, (_, stillness))| stillness.still_ms >= self.stalled_after_ms)
+            .map(|(attempt, (worker, stillness))| (*attempt, *worker, *stillness))
+    }
+
+    fn get(&self, attempt: AttemptId) -> Option<Stillness> {
+        let (_, stillness) = self.jobs.get(&attempt.job())?.get(&attempt)?;
+        Some(*stillness)
+    }
+}

@@ -1,0 +1,130 @@
+//! Chooses who gives a second opinion, and tells a worker whether somebody would.
+
+use vivat_shared::details::GrantTerms;
+use vivat_shared::ids::{TaskId, TaskKind, WorkerId};
+use vivat_shared::job::StepKind;
+use vivat_shared::task_settings::outage_wait_ms;
+
+use super::LivenessView;
+use crate::level::Level;
+use crate::limits::OPINION_WAIT_MS;
+use crate::state::{Active, Job, State, Worker, others_to_ask};
+
+/// Returns the workers on which the next attempt of a task should not run.
+pub(crate) fn avoided(active: &Active, task: TaskId) -> Vec<WorkerId> {
+    let mut workers: Vec<WorkerId> = active
+        .table(task)
+        .map_or_else(Vec::new, |table| table.avoided(task.index).collect());
+    for opinion in active.opinions.about(task) {
+        if !workers.contains(&opinion.worker) {
+            workers.push(opinion.worker);
+        }
+    }
+    workers
+}
+
+/// Returns true if a job avoids a worker, because that has missed something which it needs.
+#[must_use]
+pub fn is_doubted(job: &Job, worker: WorkerId) -> bool {
+    job.active()
+        .is_some_and(|active| active.opinions.doubted().contains(&worker))
+}
+
+/// Returns what the masters would do if a worker could not go on with a task. Only plans and the
+/// tasks of steps per input need to know: they have a way to go on in spite of what they miss.
+pub(crate) fn grant_terms(
+    state: &State,
+    job: &Job,
+    task: TaskId,
+    worker: WorkerId,
+) -> Option<GrantTerms> {
+    let (opinions, step) = (&job.active()?.opinions, job.current_step()?);
+    let is_plan = task.kind == TaskKind::Plan;
+    let runs_inputs = task.kind == TaskKind::Reduce && step.kind() == StepKind::PerInput;
+    if state.level() < Level::V0_6 || !(is_plan || runs_inputs) {
+        return None;
+    }
+
+    let earlier = opinions.about(task);
+    let mut others = others_to_ask(state, job, worker);
+    let has_other = if is_plan || earlier.is_empty() {
+        others.next().is_some()
+    } else {
+        others.any(|other| Some(other.id) == opinions.unasked_planner(task))
+    };
+    Some(GrantTerms {
+        asks_others: has_other && opinions.has_room_for(task, worker),
+        known_absent: earlier
+            .iter()
+            .filter(|opinion| !opinion.is_failure && opinion.worker != worker)
+            .flat_map(|opinion| opinion.subjects.iter().cloned())
+            .collect(),
+        waits_for_stores: outage_wait_ms(step) > 0,
+    })
+}
+
+/// How little a worker's opinion is worth. The fields are in the order of their weight.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Drawbacks {
+    /// It takes no work at this hour.
+    is_resting: bool,
+    /// It was asked already: whether it has failed, and how many things it has missed. If all were
+    /// asked, the one that has seen most does the task.
+    own_opinion: Option<(bool, usize)>,
+    is_not_planner: bool,
+    /// Something else is known to be wrong with it.
+    is_impaired: bool,
+    is_not_last_reader: bool,
+    /// It may share the mounts of a worker that was asked.
+    is_on_asked_host: bool,
+}
+
+/// A task that waits for a second opinion.
+pub(super) struct Question<'a> {
+    state: &'a State,
+    liveness: &'a LivenessView,
+    active: &'a Active,
+    task: TaskId,
+    last_reader: Option<WorkerId>,
+}
+
+impl<'a> Question<'a> {
+    /// Returns `None` if the task has no open opinion, or has waited too long for the best worker.
+    pub(super) fn new(
+        state: &'a State,
+        liveness: &'a LivenessView,
+        job: &'a Job,
+        task: TaskId,
+    ) -> Option<Self> {
+        let active = job.active()?;
+        let asked_age_ms = active.opinions.about(task).last()?.age_ms;
+        if task.kind.is_control() && state.age_ms() > asked_age_ms + OPINION_WAIT_MS {
+            return None;
+        }
+        Some(Self {
+            state,
+            liveness,
+            active,
+            task,
+            last_reader: liveness.readers.get(&job.spec),
+        })
+    }
+
+    pub(super) fn drawbacks(&self, worker: &Worker) -> Drawbacks {
+        let opinions = &self.active.opinions;
+        let mut asked = opinions
+            .about(self.task)
+            .iter()
+            .filter_map(|opinion| self.state.worker(opinion.worker));
+        Drawbacks {
+            is_resting: self.liveness.resting.contains(&worker.id),
+            own_opinion: opinions
+                .given_by(self.task, worker.id)
+                .map(|opinion| (opinion.is_failure, opinion.subjects.len())),
+            is_not_planner: opinions.unasked_planner(self.task) != Some(worker.id),
+            is_impaired: self.state.health().get(worker.id).is_some(),
+            is_not_last_reader: self.last_reader != Some(worker.id),
+            is_on_asked_host: asked.any(|asked| asked.info.host == worker.info.host),
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Finds other workers for attempts that have stalled, and for those of unhealthy workers.
+//!
+//! A stalled attempt gets a backup if it may have one. Then a false alarm costs nothing, because
+//! the first attempt goes on. A commit and a command with side effects may not. Their worker is
+//! asked to abandon them, and does that only if they have not passed the point of no return.
+//!
+//! No worker with a stalled attempt gets another one's task. So if a shared mount hangs for
+//! everybody, the tasks stay where they are.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use vivat_shared::health::{Stillness, Wait};
+use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
+
+use super::LivenessView;
+use super::permission::suits;
+use super::second_opinion::avoided;
+use crate::command::Grant;
+use crate::level::Level;
+use crate::state::{Job, State, Worker};
+
+/// A task with this many losses is no longer abandoned for a stall. It may just be slow everywhere.
+const MOVES_MAX: u8 = 2;
+
+/// Stalled attempts that one run looks at. Each costs a search among all workers.
+const STALLS_MAX: usize = 256;
+
+/// What the leader should do about attempts that do not get on.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Rescues {
+    /// Second attempts.
+    pub backups: Vec<Grant>,
+    /// The attempts that each worker should abandon.
+    pub abandon: BTreeMap<WorkerEpoch, Vec<AttemptId>>,
+}
+
+/// Chooses backups, and attempts to abandon. A backup needs no free slot: on a busy cluster it
+/// would never get one.
+#[must_use]
+pub fn rescues(state: &State, liveness: &LivenessView) -> Rescues {
+    if state.level() < Level::V0_6 {
+        return Rescues::default();
+    }
+    let still = &liveness.still;
+    let mut run = RescueRun {
+        state,
+        liveness,
+        stalling: still
+            .stalled()
+            .filter(|(_, _, stillness)| stillness.waits_for.is_none())
+            .map(|(_, worker, _)| worker.worker)
+            .collect(),
+        rescues: Rescues::default(),
+    };
+
+    for (worker, _) in state.health().iter() {
+        if state.health().is_unhealthy(worker)
+            && let Some(worker) = state.worker(worker)
+        {
+            run.empty(worker);
+        }
+    }
+    let mut searches = 0;
+    for (attempt, worker, stillness) in still.stalled() {
+        searches += usize::from(run.rescue(attempt, worker, stillness).is_some());
+        if searches == STALLS_MAX {
+            break;
+        }
+    }
+    run.rescues
+}
+
+struct RescueRun<'a> {
+    state: &'a State,
+    liveness: &'a LivenessView,
+    /// The workers that have a stalled attempt which waits for nothing.
+    stalling: BTreeSet<WorkerId>,
+    rescues: Rescues,
+}
+
+impl<'a> RescueRun<'a> {
+    /// Asks an unhealthy worker for the attempts that others can run. One that still makes progress
+    /// stays, unless nobody could fetch its result.
+    fn empty(&mut self, worker: &Worker) {
+        let is_cut_off = self.state.health().is_cut_off(worker.id);
+        let mut has_others = BTreeMap::new();
+        for &attempt in &worker.running {
+            let is_stuck = !self.liveness.attempts.contains_key(&attempt)
+                || self.liveness.still.is_still(attempt);
+            let Some(job) = self.state.job(attempt.job()) else {
+                continue;
+            };
+            let has_other = *has_others
+                .entry((job.id, attempt.task.kind))
+                .or_insert_with(|| self.others(job, attempt.task, worker.id).next().is_some());
+            if has_other && (is_stuck || is_cut_off) {
+                self.abandon(attempt, worker.current());
+            }
+        }
+    }
+
+    /// Looks for another worker for a stalled attempt. Returns `None` if it needs none.
+    fn rescue(
+        &mut self,
+        attempt: AttemptId,
+        worker: WorkerEpoch,
+        stillness: Stillness,
+    ) -> Option<()> {
+        let task = attempt.task;
+        let job = self.state.job(attempt.job())?;
+        let active = self.state.check_live(attempt, worker).ok()?;
+        let table = active.table(task)?;
+        let may_back_up = may_back_up(job, task) && active.store_wait.is_none();
+        match stillness.waits_for {
+            None => {}
+            // Other silent commands are compared with their siblings, as stragglers.
+            Some(Wait::Command) if may_back_up && table.len() == 1 => {}
+            Some(_) => return None,
+        }
+
+        let failed_on = avoided(active, task);
+        let fresh = |other: &&Worker| {
+            !failed_on.contains(&other.id)
+                && !self.stalling.contains(&other.id)
+                && self.has_room(other, task)
+        };
+        let others = self.others(job, task, worker.worker).filter(fresh);
+        let other = others.min_by_key(|other| other.held() * 100 / other.info.slots.max(1));
+        let may_move =
+            other.is_some() && !stillness.is_past_recall && table.losses(task.index) < MOVES_MAX;
+
+        if let Some(beside) = table.beside(task.index, attempt.number) {
+            // Both attempts have stalled. The younger one makes room for a third.
+            let first = AttemptId {
+                task,
+                number: beside.number,
+            };
+            if may_move && first < attempt && self.liveness.still.is_stalled(first) {
+                self.abandon(attempt, worker);
+            }
+        } else if !may_back_up {
+            if may_move {
+                self.abandon(attempt, worker);
+            }
+        } else if table.lone_holder(task.index).is_some() {
+            let target = other.or_else(|| self.own_worker(job, task, worker.worker, stillness));
+            self.rescues.backups.extend(target.map(|target| Grant {
+                task,
+                worker: target.current(),
+                backup: true,
+            }));
+        }
+        Some(())
+    }
+
+    /// Returns the workers that could take a task over from `holder`.
+    fn others(
+        &self,
+        job: &'a Job,
+        task: TaskId,
+        holder: WorkerId,
+    ) -> impl Iterator<Item = &'a Worker> + use<'a> {
+        let (state, liveness) = (self.state, self.liveness);
+        state.workers().filter(move |other| {
+            other.id != holder
+                && other.accepts_work()
+                && liveness.get(other).is_some()
+                && !liveness.full.contains(&other.id)
+                && !liveness.resting.contains(&other.id)
+                && !state.health().is_unhealthy(other.id)
+                && suits(other, job, task)
+        })
+    }
+
+    /// Returns the attempt's own worker, if there is no other. Perhaps only one of its processes
+    /// has stopped.
+    fn own_worker(
+        &self,
+        job: &'a Job,
+        task: TaskId,
+        holder: WorkerId,
+        stillness: Stillness,
+    ) -> Option<&'a Worker> {
+        if stillness.waits_for.is_some() || self.others(job, task, holder).next().is_some() {
+            return None;
+        }
+        self.state
+            .worker(holder)
+            .filter(|own| own.accepts_work() && self.has_room(own, task))
+    }
+
+    /// Returns true if `apply` would let a worker hold this task. One run gives it one backup.
+    fn has_room(&self, worker: &Worker, task: TaskId) -> bool {
+        let mut backups = self.rescues.backups.iter();
+        let is_in_control =
+            |held: &AttemptId| held.task.kind.is_control() && held.task.kind != TaskKind::Plan;
+        worker.held() < worker.reduces_held_max(self.state.level())
+            && !backups.any(|backup| backup.worker.worker == worker.id)
+            && !(task.kind.is_control() && worker.running.iter().any(is_in_control))
+    }
+
+    fn abandon(&mut self, attempt: AttemptId, worker: WorkerEpoch) {
+        let attempts = self.rescues.abandon.entry(worker).or_default();
+        if !attempts.contains(&attempt) {
+            attempts.push(attempt);
+        }
+    }
+}
+
+fn may_back_up(job: &Job, task: TaskId) -> bool {
+    match task.kind {
+        TaskKind::Plan | TaskKind::Close => true,
+        TaskKind::Map | TaskKind::Reduce => job.spec.speculation && job.grants_left(task.kind) > 0,
+        TaskKind::Commit | TaskKind::Notify => false,
+    }
+}

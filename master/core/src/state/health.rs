@@ -1,0 +1,101 @@
+//! What is wrong with workers that are registered. A new epoch begins healthy.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use vivat_shared::health::{Health, HealthCause, HealthStatus};
+use vivat_shared::ids::{JobId, WorkerId};
+
+use super::State;
+
+/// The records of the workers that are not simply healthy. They stay empty below level 5.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct HealthRecords {
+    records: BTreeMap<WorkerId, Health>,
+    /// The last time that each worker was overruled. The leader makes a record of a recent one.
+    pub(crate) overruled: BTreeMap<WorkerId, Overruling>,
+}
+
+/// A task has succeeded on one worker, after another had seen something in its way.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Overruling {
+    pub(crate) job: JobId,
+    /// The worker on which it has succeeded.
+    pub(crate) witness: WorkerId,
+    /// The cluster's age then.
+    pub(crate) age_ms: u64,
+}
+
+impl HealthRecords {
+    /// Returns the record of a worker; `None` if it is healthy.
+    #[must_use]
+    pub fn get(&self, worker: WorkerId) -> Option<&Health> {
+        self.records.get(&worker)
+    }
+
+    /// Returns all records.
+    pub fn iter(&self) -> impl Iterator<Item = (WorkerId, &Health)> {
+        self.records
+            .iter()
+            .map(|(worker, health)| (*worker, health))
+    }
+
+    /// Returns true if the worker gets only tasks that no other worker can run.
+    #[must_use]
+    pub fn is_unhealthy(&self, worker: WorkerId) -> bool {
+        self.has_status(worker, HealthStatus::Unhealthy)
+    }
+
+    /// Returns true if the worker gets one task at a time.
+    #[must_use]
+    pub fn is_on_trial(&self, worker: WorkerId) -> bool {
+        self.has_status(worker, HealthStatus::OnTrial)
+    }
+
+    /// Returns true if the worker is unhealthy or on trial. It is no place for a second attempt.
+    #[must_use]
+    pub fn is_distrusted(&self, worker: WorkerId) -> bool {
+        self.is_unhealthy(worker) || self.is_on_trial(worker)
+    }
+
+    /// Returns true if the worker is unhealthy because other workers cannot reach it.
+    #[must_use]
+    pub fn is_cut_off(&self, worker: WorkerId) -> bool {
+        self.get(worker).is_some_and(|health| {
+            health.status == HealthStatus::Unhealthy && health.cause == HealthCause::Unreachable
+        })
+    }
+
+    fn has_status(&self, worker: WorkerId, status: HealthStatus) -> bool {
+        self.get(worker)
+            .is_some_and(|health| health.status == status)
+    }
+
+    pub(crate) fn set(&mut self, worker: WorkerId, health: Option<Health>) {
+        match health {
+            Some(health) => self.records.insert(worker, health),
+            None => self.records.remove(&worker),
+        };
+    }
+
+    /// Drops everything about a worker whose epoch has ended.
+    pub(crate) fn forget(&mut self, worker: WorkerId) {
+        self.records.remove(&worker);
+        self.overruled.remove(&worker);
+    }
+}
+
+/// Returns true if the tasks of a job can read what a worker has.
+///
+/// They cannot if the worker is lost or cut off. But if only such workers may run the job, its
+/// tasks run there and read their own disks.
+pub(crate) fn serves(state: &State, holder: WorkerId, job: Option<JobId>) -> bool {
+    if !state.health.is_cut_off(holder) {
+        return state.is_registered(holder);
+    }
+    job.and_then(|job| state.job(job)).is_some_and(|job| {
+        !state
+            .workers()
+            .any(|other| !state.health.is_unhealthy(other.id) && state.may_grant_to(other, job))
+    })
+}

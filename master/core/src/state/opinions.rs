@@ -1,0 +1,103 @@
+//! What workers have reported about a job's files, keys and commands, while no other worker has
+//! confirmed or refuted it.
+//!
+//! One worker's "not found" may be a typo, or a missing mount. So the task goes to another worker.
+//! If that one fails on the same thing, the job fails. If it succeeds, the first is overruled.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use vivat_shared::ids::{TaskId, TaskKind, WorkerId};
+
+use super::{Job, State, Worker};
+use crate::limits::{DOUBTED_TASKS_MAX, OPINIONS_MAX};
+
+/// The opinions about one job. They stay empty below level 5.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(crate) struct Opinions {
+    /// The worker of the last accepted plan. It has seen the inputs and the output.
+    pub(crate) planner: Option<WorkerId>,
+    /// By task, the oldest first.
+    open: BTreeMap<TaskId, Vec<Opinion>>,
+    pub(crate) overruled: BTreeSet<WorkerId>,
+}
+
+/// Why one worker has not done a task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Opinion {
+    pub(crate) worker: WorkerId,
+    /// The paths or commands that it has missed.
+    pub(crate) subjects: Vec<String>,
+    /// The same, for people.
+    pub(crate) saw: String,
+    /// False if it could go on, but has asked for a second look at what it found absent.
+    pub(crate) is_failure: bool,
+    /// The cluster's age when it was recorded.
+    pub(crate) age_ms: u64,
+}
+
+impl Opinions {
+    /// Returns the open opinions about a task.
+    pub(crate) fn about(&self, task: TaskId) -> &[Opinion] {
+        self.open.get(&task).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the opinion of one worker about a task.
+    pub(crate) fn given_by(&self, task: TaskId, worker: WorkerId) -> Option<&Opinion> {
+        self.about(task)
+            .iter()
+            .find(|opinion| opinion.worker == worker)
+    }
+
+    /// Returns true if this worker's view of a task would still be checked.
+    pub(crate) fn has_room_for(&self, task: TaskId, worker: WorkerId) -> bool {
+        self.about(task).len() < OPINIONS_MAX && self.given_by(task, worker).is_none()
+    }
+
+    /// Returns the planner, if this is a later task on which it has not failed yet.
+    pub(crate) fn unasked_planner(&self, task: TaskId) -> Option<WorkerId> {
+        self.planner.filter(|planner| {
+            task.kind != TaskKind::Plan && self.given_by(task, *planner).is_none()
+        })
+    }
+
+    /// Returns the workers that the job avoids: those that were overruled, or may soon be.
+    pub(crate) fn doubted(&self) -> BTreeSet<WorkerId> {
+        let open = self.open.values().flatten().map(|opinion| opinion.worker);
+        open.chain(self.overruled.iter().copied()).collect()
+    }
+
+    /// Records an opinion. Returns false if too many tasks have one.
+    pub(crate) fn add(&mut self, task: TaskId, opinion: Opinion) -> bool {
+        if self.open.len() >= DOUBTED_TASKS_MAX && !self.open.contains_key(&task) {
+            return false;
+        }
+        self.open.entry(task).or_default().push(opinion);
+        true
+    }
+
+    /// Removes and returns the opinions about a task that has succeeded. Drops those about the
+    /// tasks of discarded rounds, which nobody will settle.
+    pub(crate) fn settle(&mut self, task: TaskId) -> Vec<Opinion> {
+        self.open.retain(|other, _| other.round == task.round);
+        self.open.remove(&task).unwrap_or_default()
+    }
+}
+
+/// Returns the workers that could check what `asker` has reported about a job.
+pub(crate) fn others_to_ask<'s>(
+    state: &'s State,
+    job: &'s Job,
+    asker: WorkerId,
+) -> impl Iterator<Item = &'s Worker> {
+    let is_overruled = |worker: &Worker| {
+        job.active()
+            .is_some_and(|active| active.opinions.overruled.contains(&worker.id))
+    };
+    state.workers().filter(move |other| {
+        other.id != asker
+            && state.may_grant_to(other, job)
+            && !state.health.is_unhealthy(other.id)
+            && !is_overruled(other)
+    })
+}

@@ -1,0 +1,84 @@
+//! Explains the partial failures that hold a job up: a store that is away, attempts that have
+//! stalled, and workers that the job cannot use.
+
+use vivat_shared::health::describe_ms;
+use vivat_shared::ids::AttemptId;
+use vivat_shared::task_settings::outage_wait_ms;
+
+use crate::scheduler::LivenessView;
+use crate::state::{Active, Job, State, StoreGate};
+
+/// Maximum number of attempts, and of workers, that an explanation names.
+const NAMED_MAX: usize = 5;
+
+/// Returns true if the job's tasks may not begin, because a store is away.
+pub(super) fn waits_for_store(state: &State, active: &Active) -> bool {
+    let wait = active.store_wait.as_ref();
+    wait.is_some_and(|wait| wait.gate(state.age_ms) != StoreGate::Open)
+}
+
+/// Returns true if some task of the job has only attempts that have stalled for no known reason.
+pub(super) fn has_stalled_task(job: &Job, active: &Active, liveness: &LivenessView) -> bool {
+    liveness
+        .still
+        .stalled_in(job.id)
+        .filter(|(_, _, stillness)| stillness.waits_for.is_none())
+        .any(|(AttemptId { task, .. }, _, _)| {
+            let live = active
+                .table(task)
+                .map_or(&[][..], |table| table.live(task.index));
+            !live.is_empty()
+                && live.iter().all(|running| {
+                    let number = running.number;
+                    liveness.still.is_stalled(AttemptId { task, number })
+                })
+        })
+}
+
+/// Returns a line for each such failure.
+pub(super) fn explain(
+    state: &State,
+    job: &Job,
+    active: &Active,
+    liveness: &LivenessView,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(wait) = &active.store_wait {
+        let waited = describe_ms(state.age_ms.saturating_sub(wait.since_age_ms));
+        let limit = describe_ms(job.current_step().map_or(0, outage_wait_ms));
+        lines.push(format!("store {} is away: {}", wait.store, wait.answer));
+        lines.push(format!(
+            "waited for it: {waited} of {limit} (--outage-wait)"
+        ));
+    }
+
+    let stalled = liveness
+        .still
+        .stalled_in(job.id)
+        .filter(|(attempt, worker, _)| active.is_live(*attempt, *worker));
+    for (attempt, worker, stillness) in stalled.take(NAMED_MAX) {
+        let stays = if stillness.is_past_recall {
+            "; it stays there, because it must not run twice"
+        } else {
+            ""
+        };
+        let (worker, still) = (worker.worker, stillness.describe());
+        lines.push(format!("{attempt} on {worker} {still}{stays}"));
+    }
+
+    let unhealthy = state.health().iter().filter(|(worker, _)| {
+        state.health().is_unhealthy(*worker)
+            && state
+                .worker(*worker)
+                .is_some_and(|worker| worker.can_work_for(job))
+    });
+    for (worker, health) in unhealthy.take(NAMED_MAX) {
+        lines.push(format!("{worker} is unhealthy: {}", health.reason));
+    }
+    for worker in active.opinions.overruled.iter().take(NAMED_MAX) {
+        lines.push(format!(
+            "the job avoids {worker}, which could not do what another worker could"
+        ));
+    }
+    lines
+}

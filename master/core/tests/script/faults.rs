@@ -1,0 +1,149 @@
+//! The script lines about partial failures.
+//!
+//! - `beat WORKER [disk=PROBLEM] [worker-2=FAILING_MS] [ATTEMPT=STILL_MS[:WAIT][:past]]`: a heartbeat
+//! - `judge-health`: applies what the leader would propose
+//! - `rescues`, `terms ATTEMPT`, `reason JOB`, `overruled JOB`: queries
+//!
+//! Reports take `absent=PLACE,...`, `away=certain|maybe`, `answered` and `stalled`.
+
+use std::fmt::Write;
+
+use vivat_core::State;
+use vivat_core::command::{Command, Event};
+use vivat_core::health::{Checks, Watch};
+use vivat_shared::details::{Absence, GrantTerms, OverruledWorker, StoreAnswered, StoreOutage};
+use vivat_shared::health::{Stillness, Wait};
+use vivat_shared::run_time::RunReport;
+use vivat_shared::timeline::KillReason;
+
+use super::{Runner, Words, render};
+
+const STORE: &str = "s3://lake";
+
+/// What the leader of a script has seen.
+pub(super) struct LeaderWatch(pub(super) Watch);
+
+impl Default for LeaderWatch {
+    fn default() -> Self {
+        Self(Watch::new(1))
+    }
+}
+
+impl LeaderWatch {
+    pub(super) fn note(&mut self, state: &State, events: &[Event], age_ms: u64) {
+        for event in events {
+            if let Event::AttemptFinished {
+                attempt,
+                worker,
+                accepted: true,
+            } = *event
+            {
+                self.0.note_accepted(attempt, worker, age_ms);
+                self.0.note_plan(state, attempt, worker.worker);
+            }
+        }
+    }
+}
+
+pub(super) fn with_faults(mut run: RunReport, words: &Words<'_>) -> RunReport {
+    let places = words.options.get("absent").into_iter();
+    for place in places.flat_map(|places| places.split(',')) {
+        let place = place.to_owned();
+        run.details.add(&Absence { place });
+    }
+    if let Some(away) = words.options.get("away") {
+        run.details.add(&StoreOutage {
+            store: STORE.to_owned(),
+            answer: "no service".to_owned(),
+            is_certain: *away == "certain",
+        });
+    }
+    if words.has("answered") {
+        let store = STORE.to_owned();
+        run.details.add(&StoreAnswered { store });
+    }
+    if words.has("stalled") {
+        run.kill_reason = Some(KillReason::Stalled);
+    }
+    run
+}
+
+impl Runner {
+    pub(super) fn run_fault(&mut self, words: &Words<'_>) -> Option<String> {
+        let mut text = String::new();
+        match words.at(0) {
+            "beat" => {
+                let (worker, checks) = (self.worker(words.at(1)), self.checks(words));
+                self.watch.0.note_heartbeat(worker, checks, self.age_ms);
+            }
+            "judge-health" => text = self.judge_health(words),
+            "rescues" => {
+                let rescues = vivat_core::rescues(&self.state, &self.liveness(words));
+                writeln!(text, "{}", render::grants(&rescues.backups).trim_end()).unwrap();
+                for (worker, attempts) in rescues.abandon {
+                    for attempt in attempts {
+                        writeln!(text, "{} abandons {attempt}", worker.worker).unwrap();
+                    }
+                }
+            }
+            "terms" => {
+                let assignment = vivat_core::assignment(&self.state, words.parse(1)).unwrap();
+                writeln!(text, "{:?}", assignment.details.get::<GrantTerms>()).unwrap();
+            }
+            "reason" => {
+                let job = vivat_core::view::job(&self.state, words.parse(1), &self.liveness(words));
+                let job = job.unwrap();
+                writeln!(text, "{}: [{}]", job.state.word(), job.reason).unwrap();
+            }
+            "overruled" => {
+                let details = self.state.job(words.parse(1)).unwrap().details();
+                let all: Vec<OverruledWorker> = details.all().collect();
+                writeln!(text, "{all:?}").unwrap();
+            }
+            _ => return None,
+        }
+        Some(text)
+    }
+
+    fn checks(&self, words: &Words<'_>) -> Checks {
+        let mut checks = Checks::default();
+        for (name, value) in &words.options {
+            if *name == "disk" {
+                checks.disk_problem = Some((*value).to_owned());
+            } else if name.starts_with("worker-") {
+                checks.peers.push((self.worker(name), words.value(value)));
+            } else {
+                let parts: Vec<&str> = value.split(':').collect();
+                let stillness = Stillness {
+                    still_ms: words.value(parts[0]),
+                    waits_for: parts.iter().find_map(|part| Wait::from_word(part)),
+                    is_past_recall: parts.contains(&"past"),
+                };
+                checks.attempts.push((words.value(name), stillness));
+            }
+        }
+        checks
+    }
+
+    fn judge_health(&mut self, words: &Words<'_>) -> String {
+        let changes = self.watch.0.judge(&self.state, self.age_ms, self.now_ms);
+        if changes.is_empty() {
+            return "no health changes\n".to_owned();
+        }
+        let mut text = String::new();
+        for (worker, health) in changes {
+            let shown = health.as_ref().map_or("healthy".to_owned(), |health| {
+                format!("{}: {}", health.status.word(), health.reason)
+            });
+            writeln!(text, "{} is {shown}", worker.worker).unwrap();
+            let term = self.state.term();
+            let command = Command::SetHealth {
+                term,
+                worker,
+                health,
+            };
+            text.push_str(&self.apply(words, command));
+        }
+        text
+    }
+}
