@@ -55,7 +55,7 @@ pub(crate) fn fetch_side_files(attempt: &Attempt<'_>) -> Result<Arc<SideFiles>, 
         return Ok(Arc::default());
     }
     let of_job = attempt.services.side_files.of_job(attempt.grant);
-    let mut fetched = of_job.lock();
+    let mut fetched = attempt.grant.activity.lock_shared(&of_job);
     if let Some(files) = &*fetched {
         return Ok(files.clone());
     }
@@ -121,15 +121,24 @@ fn fetch_side_file(
     Ok(path)
 }
 
+/// Asks the leader for the files of a dataset.
+pub(crate) fn list_dataset(
+    attempt: &Attempt<'_>,
+    dataset: DatasetId,
+    display: &str,
+) -> Result<Vec<PlannedFile>, Fault> {
+    let listing = vivat_files::datasets::files(&attempt.services.leader, dataset, display);
+    Ok(attempt.wait(listing)??)
+}
+
 /// Opens a dataset that must have one file. Returns the reader and the file's size.
 pub(crate) fn open_dataset_file(
     attempt: &Attempt<'_>,
     dataset: DatasetId,
     display: &str,
 ) -> Result<(Box<dyn InputReader>, u64), Fault> {
-    let listing = vivat_files::datasets::files(&attempt.services.leader, dataset, display);
-
-    let PlannedFile { file, blocks, .. } = single_file(attempt.wait(listing)??, display)?;
+    let files = list_dataset(attempt, dataset, display)?;
+    let PlannedFile { file, blocks, .. } = single_file(files, display)?;
     let opener = Opener::with_blocks(attempt, &blocks.located, blocks.start);
     let reader = opener
         .open(&file)

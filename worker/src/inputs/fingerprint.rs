@@ -16,7 +16,7 @@ use crate::attempt::side_files::describe_url;
 
 /// Returns the fingerprint for a plan. `listed` are the job's inputs, if the plan has listed
 /// them. Returns `None` if nobody needs it, or if a file cannot be looked at or has no version.
-/// That fails no plan: tasks that need the file will say what is wrong with it.
+/// Such a file fails no plan: tasks that need it will say what is wrong with it.
 pub(crate) fn input_fingerprint(
     attempt: &Attempt<'_>,
     datasets: &[DatasetId],

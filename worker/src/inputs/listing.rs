@@ -23,6 +23,7 @@ use vivat_shared::task_settings::{self, EARLIER, KEEP_GOING, REUSE};
 use super::delta::{is_delta_log, list_delta_log, refuse_history, refuse_only_new, with_log_entry};
 use super::names::input_patterns;
 use super::own_output::{find_own_output, tell_overlap};
+use crate::attempt::side_files::list_dataset;
 use crate::attempt::{Attempt, Fault};
 use crate::held::Grant;
 
@@ -41,6 +42,8 @@ pub(crate) struct Listed {
 pub(crate) struct LeftOut {
     /// The files that cannot be read, under `--keep-going`.
     pub(crate) failed: Vec<FailedInput>,
+    /// The cause of the first of them that another machine may be able to read.
+    pub(crate) machine_cause: Option<FailureCause>,
     /// How many objects have a name that begins with `_`. The client names such local files itself.
     hidden: u64,
     /// The logs of Delta tables among the objects.
@@ -52,8 +55,22 @@ impl LeftOut {
         let all = inputs.iter().map(|input| &input.left_out);
         Self {
             hidden: all.clone().map(|left_out| left_out.hidden).sum(),
+            machine_cause: all
+                .clone()
+                .find_map(|left_out| left_out.machine_cause.clone()),
             failed: all.flat_map(|left_out| left_out.failed.clone()).collect(),
             ..Self::default()
+        }
+    }
+
+    fn add_failure(&mut self, input: &str, cause: FailureCause) {
+        self.failed.push(FailedInput {
+            input: input.to_owned(),
+            cause: cause.to_string(),
+            log: String::new(),
+        });
+        if cause.machine_subject().is_some() {
+            self.machine_cause.get_or_insert(cause);
         }
     }
 
@@ -139,7 +156,7 @@ pub(crate) fn list_inputs(
                 step,
                 (input, &own_output, if_none),
                 opens_late,
-                &mut left_out.failed,
+                &mut left_out,
             )?
         } else {
             let dataset = datasets.next().ok_or_else(|| FailureCause::Internal {
@@ -193,7 +210,7 @@ fn list_local_files(
     step: &StepSpec,
     (input, own_output, if_none): (&InputPattern, &OwnOutput, IfNone),
     opens_late: bool,
-    failed: &mut Vec<FailedInput>,
+    left_out: &mut LeftOut,
 ) -> Result<Vec<PlannedFile>, Fault> {
     // Checked before listing, so that a job cannot learn the file names in a closed directory.
     let directory = Path::new(above_glob(&input.path));
@@ -225,11 +242,9 @@ fn list_local_files(
     for_each_file(inputs, own_output, if_none, &stopped, |name, found| {
         match found.and_then(&mut check) {
             Ok(file) => files.push(file),
-            Err(cause) if keeps_going && is_input_fault(&cause) => failed.push(FailedInput {
-                input: name.to_owned(),
-                cause: cause.to_string(),
-                log: String::new(),
-            }),
+            Err(cause) if keeps_going && is_input_fault(&cause) => {
+                left_out.add_failure(name, cause)
+            }
             Err(cause) => return Err(cause),
         }
         Ok(())
@@ -244,15 +259,6 @@ pub(crate) fn sample_file(attempt: &Attempt<'_>, file: &mut InputFile) -> Result
         .rules
         .checked_file(Path::new(&file.path), &file.display)?;
     add_sample(file, open)
-}
-
-fn list_dataset(
-    attempt: &Attempt<'_>,
-    dataset: DatasetId,
-    display: &str,
-) -> Result<Vec<PlannedFile>, Fault> {
-    let listing = vivat_files::datasets::files(&attempt.services.leader, dataset, display);
-    Ok(attempt.wait(listing)??)
 }
 
 /// Returns the files of all inputs as one list.

@@ -5,7 +5,7 @@ use std::path::Path;
 use vivat_files::output::delta::Load;
 use vivat_files::output::delta::{DeltaTable, Place, VacuumRequest};
 use vivat_files::output::objects::Objects;
-use vivat_files::output::{Directory, Durability, Prepared};
+use vivat_files::output::{Durability, Prepared};
 use vivat_files::remote::shown;
 use vivat_files::source::OwnOutput;
 use vivat_files::source::delta::is_remote_table;
@@ -16,7 +16,8 @@ use vivat_shared::query::{PARTS_FORMAT, PROGRAM, TABLES};
 use vivat_shared::stage::ReplanReason;
 use vivat_shared::table_output::{TableOutput, explained_table};
 
-use super::output_owner;
+use super::mount::{note_mount, open_directory};
+use super::{output_gate, output_owner};
 use crate::attempt::{Attempt, Fault};
 
 /// Returns the Delta table of the job's last step, if it has one.
@@ -35,16 +36,13 @@ pub(crate) fn open_delta_table(attempt: &Attempt<'_>) -> Result<Option<DeltaTabl
     };
 
     let place = if is_url(path) {
-        let waiting = attempt.waiting();
-        Place::Objects(Objects::new(
-            &attempt.stores(),
-            path,
-            output_owner(attempt.grant),
-            waiting,
-        )?)
+        let owner = output_owner(attempt.grant);
+        let mut objects = Objects::new(&attempt.stores(), path, owner, attempt.waiting())?;
+        objects.gate = output_gate(attempt.grant);
+        Place::Objects(objects)
     } else {
-        attempt.services.rules.output(Path::new(path), display)?;
-        let mut directory = Directory::new(Path::new(path), display, output_owner(attempt.grant))?;
+        // A load without new files leaves no trace, so the mount is checked only before a write.
+        let mut directory = open_directory(attempt, Path::new(path), display)?;
         directory.durability = Durability::Synced;
         Place::Directory(directory)
     };
@@ -90,6 +88,7 @@ pub(crate) fn begin_load(attempt: &Attempt<'_>, load: Load) -> Result<Prepared, 
             .map_err(|cause| attempt.unless_stopped(cause))?
     {
         attempt.grant.tell(&start);
+        note_mount(attempt);
     }
     Ok(Prepared {
         staging_is_new: true,

@@ -6,10 +6,12 @@
 pub(crate) mod cleanup;
 pub(crate) mod dataset;
 pub(crate) mod delta;
+pub(crate) mod mount;
 pub(crate) mod part;
 pub(crate) mod place;
 
-use vivat_files::output::{Owner, Part};
+use vivat_files::output::{Gate, Owner, Part};
+use vivat_shared::ids::TaskKind;
 
 use crate::held::Grant;
 
@@ -19,6 +21,13 @@ pub(crate) fn output_owner(grant: &Grant) -> Owner {
         cluster: grant.cluster,
         job: grant.attempt.job(),
     }
+}
+
+/// Returns what stops an attempt before a step that would do harm if it came late.
+fn output_gate(grant: &Grant) -> Gate {
+    let id = grant.attempt;
+    let follows_commit = id.task.kind == TaskKind::Commit && (id.number > 1 || grant.retries > 0);
+    Gate::new(grant.cancel.clone(), grant.progress.clone(), follows_commit)
 }
 
 /// Returns the name of the part that an attempt stages.

@@ -1,7 +1,7 @@
 //! Opens the directory or the prefix that a job writes to, and checks that the job may write there.
 
 use vivat_files::output::objects::Objects;
-use vivat_files::output::{Directory, Durability, Layout, Output, Prepared};
+use vivat_files::output::{Durability, Layout, Output, Prepared};
 use vivat_ground::Threads;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::NotedResult;
@@ -9,7 +9,8 @@ use vivat_shared::job::OutputLocation;
 use vivat_shared::table_output::TableOutput;
 
 use super::delta::{begin_load, inspect_table};
-use super::output_owner;
+use super::mount::{note_mount, open_directory};
+use super::{output_gate, output_owner};
 use crate::attempt::{Attempt, Fault};
 
 /// Returns the job's output, after recording that this worker writes there. A dataset has none.
@@ -25,7 +26,8 @@ pub(crate) fn open_output(attempt: &Attempt<'_>) -> Result<Option<Output>, Fault
         }
         OutputLocation::Objects { url } => {
             let stores = attempt.stores();
-            let objects = Objects::new(&stores, url, owner, attempt.waiting())?;
+            let mut objects = Objects::new(&stores, url, owner, attempt.waiting())?;
+            objects.gate = output_gate(attempt.grant);
             let output = Output::from_objects(objects, layout);
             if vivat_shared::secrets::are_named(attempt.spec) {
                 services.dir.remember_job(owner.job);
@@ -36,8 +38,8 @@ pub(crate) fn open_output(attempt: &Attempt<'_>) -> Result<Option<Output>, Fault
             (url.into(), output)
         }
         OutputLocation::Directory { path, display, .. } => {
-            let mut directory = Directory::new(path.as_ref(), display, owner)?;
-            services.rules.output(path.as_ref(), display)?;
+            let mut directory = open_directory(attempt, path.as_ref(), display)?;
+            directory.check_mount()?;
             directory.durability = match services.dir.threads() {
                 _ if services.dir.is_temporary(path.as_ref()) => Durability::Temporary,
                 Threads::Own => Durability::SyncedEarly,
@@ -76,6 +78,7 @@ pub(crate) fn prepare_output(attempt: &Attempt<'_>) -> Result<Prepared, Fault> {
         .prepare(attempt.spec.overwrite)
         .map_err(|cause| attempt.unless_stopped(cause))?;
     check_first_result(attempt, &prepared).inspect_err(|_| output.abandon())?;
+    note_mount(attempt);
     Ok(prepared)
 }
 

@@ -1,7 +1,8 @@
 //! Verifies a staged result, and has it published.
 //!
 //! A commit that dies at any point is run again, on any worker. That is safe while the first
-//! attempt still runs: one of them publishes, and the other finds the job's own manifest.
+//! attempt still runs: one of them publishes, and the other finds the job's own manifest. An
+//! attempt that cannot find out whether the job has committed says so in its error.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -14,6 +15,7 @@ use vivat_shared::task_settings::{self, KEEP_OTHERS};
 
 use super::abilities::separate_partitions;
 use super::faults::point;
+use super::gate::may_take_effect;
 use super::manifest::Manifest;
 use super::part::Part;
 use super::store::{Change, Contents, Swap, folders_of};
@@ -46,16 +48,30 @@ impl Output {
         collect: impl FnOnce(&Contents) -> Result<NewResult<'r>, FailureCause>,
     ) -> Result<(), FailureCause> {
         point("commit-begin").map_err(|error| self.cause(&error))?;
+        self.try_commit(replaces, collect)
+            .map_err(|cause| self.gate.add_doubt(cause))
+    }
+
+    fn try_commit<'r>(
+        &self,
+        replaces: Option<&OutputIdentity>,
+        collect: impl FnOnce(&Contents) -> Result<NewResult<'r>, FailureCause>,
+    ) -> Result<(), FailureCause> {
         let before = self.inspect()?;
         if let Some(ended) = self.end_if_decided(&before, replaces) {
             return ended;
         }
+        self.gate.set_doubt(false);
+
+        let mut is_on_its_way = false;
         let published = collect(&before)
             .and_then(|new| self.verify(&before, new))
             .and_then(|change| {
-                self.store
-                    .publish(change)
-                    .map_err(|error| self.cause(&error))
+                self.gate.set_doubt(true);
+                self.store.publish(change).map_err(|error| {
+                    is_on_its_way = may_take_effect(&error);
+                    self.cause(&error)
+                })
             });
         let cause = match published {
             Ok(Swap::Won) => return Ok(()),
@@ -63,15 +79,21 @@ impl Output {
             Err(cause) => cause,
         };
         // Another attempt or job may have published meanwhile, and swept what this one needed.
-        let now = self.inspect().ok();
-        now.and_then(|now| self.end_if_decided(&now, replaces))
-            .unwrap_or(Err(cause))
+        let Ok(now) = self.inspect() else {
+            return Err(cause);
+        };
+        if let Some(ended) = self.end_if_decided(&now, replaces) {
+            return ended;
+        }
+        self.gate.set_doubt(is_on_its_way);
+        Err(cause)
     }
 
     /// Returns true if an earlier attempt has published the job's result.
     pub fn is_committed(&self) -> Result<bool, FailureCause> {
         Ok(self
-            .contents()?
+            .contents()
+            .map_err(|cause| self.gate.add_doubt(cause))?
             .result
             .is_some_and(|result| result.is_of(self.owner)))
     }

@@ -19,6 +19,7 @@ mod commit;
 pub mod delta;
 mod directory;
 mod faults;
+mod gate;
 mod manifest;
 pub mod objects;
 mod part;
@@ -40,7 +41,10 @@ use vivat_shared::shown::shown;
 
 pub use self::abilities::Abilities;
 pub use self::commit::NewResult;
-pub use self::directory::{Directory, Durability, copy_rights, is_mount_point, rename_no_replace};
+pub use self::directory::{
+    Directory, Durability, PlanTrace, copy_rights, is_mount_point, rename_no_replace,
+};
+pub use self::gate::Gate;
 pub use self::manifest::{Manifest, ManifestError};
 use self::objects::Objects;
 pub use self::part::{Part, PartWriter};
@@ -60,6 +64,7 @@ pub struct Output {
     layout: Layout,
     /// The place as the user wrote it.
     display: String,
+    gate: Gate,
 }
 
 /// What a plan has found at the output.
@@ -81,6 +86,7 @@ impl Output {
         Self {
             owner: directory.owner,
             display: directory.display.clone(),
+            gate: directory.gate.clone(),
             store: Arc::new(directory),
             layout,
         }
@@ -91,6 +97,7 @@ impl Output {
         Self {
             owner: objects.owner,
             display: objects.display.clone(),
+            gate: objects.gate.clone(),
             store: Arc::new(objects),
             layout,
         }
@@ -214,7 +221,8 @@ impl Output {
 
     /// Deletes the staged parts of a job that will not commit.
     pub fn abandon(&self) {
-        if let Err(error) = self.store.abandon() {
+        // Later, these may be the parts of a retry.
+        if let Err(error) = self.gate.pass().and_then(|()| self.store.abandon()) {
             tracing::warn!(output = self.display, error = %error, "cannot delete staged parts");
         }
     }

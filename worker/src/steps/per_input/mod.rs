@@ -2,10 +2,11 @@
 //! input after another. Masters know the tasks, and nothing of the inputs.
 //!
 //! `reuse` finds the inputs that must run, and `plan` divides them. `stage` begins a task, and
-//! `task` runs its inputs and decides what a failure means; `writer` takes their results. The job's
-//! commit, or `dataset`, makes one result of those.
+//! `task` runs its inputs and decides with `blame` what a failure means; `writer` takes their
+//! results. The job's commit, or `dataset`, makes one result of those.
 
 mod amend;
+mod blame;
 mod dataset;
 mod files;
 pub(crate) mod plan;

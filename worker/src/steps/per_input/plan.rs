@@ -14,6 +14,7 @@ use vivat_shared::limits::{BROADCAST_BYTES_MAX, REDUCERS_MAX};
 use vivat_shared::stage::{PlanWork, StageSpec, StagedPlan};
 use vivat_shared::task_settings::{self, AMEND, KEEP_GOING, KEEP_OTHERS, names_results};
 
+use super::blame::check_listing;
 use super::dataset::copy_stage;
 use super::files::file_items;
 use super::reuse::{check_names, choose_inputs, earlier_results, list_beside_output, result_name};
@@ -28,6 +29,7 @@ use crate::inputs::listing::{
 use crate::inputs::splits::write_splits;
 use crate::outputs::dataset::store_broadcast;
 use crate::outputs::place::prepare_output;
+use crate::steps::absences::Absences;
 use crate::steps::stages::{plan_basis, plan_identity};
 
 /// A lost worker costs the work on this many files for each slot, unless tasks would be too many.
@@ -50,13 +52,16 @@ pub(crate) fn run(attempt: &Attempt<'_>, work: &PlanWork) -> Result<Outcome, Fau
     let program = attempt.program()?;
     let step = attempt.step;
     let per_file = program.executable.as_per_file();
-    let (listed, prepared) = list_beside_output(attempt, || match work.previous {
+    let absences = Absences::from_output(attempt);
+    let (listed, prepared) = list_beside_output(attempt, &absences, || match work.previous {
         None => list_inputs(attempt, step, &work.datasets),
         Some(_) => Ok(Vec::new()),
     });
     let listed = listed?;
     let left_out = LeftOut::sum(&listed);
     left_out.tell_hidden(attempt.grant);
+    check_listing(attempt, &left_out)?;
+    absences.report(attempt)?;
     let (mut items, table) = match per_file {
         Some(_) => file_items(attempt, work, listed)?,
         None => (split_items(attempt, work, listed)?, TableFacts::default()),

@@ -20,15 +20,17 @@ use crate::inputs::listing::LeftOut;
 use crate::outputs::dataset::replaces_dataset_files;
 use crate::outputs::output_owner;
 use crate::outputs::place::{open_output, prepare_output};
+use crate::steps::absences::Absences;
 
 /// Lists the inputs. With `--reuse`, the output has as many files, so another thread prepares
-/// it meanwhile.
+/// it meanwhile, unless it may be below an empty mount point.
 pub(super) fn list_beside_output<T>(
     attempt: &Attempt<'_>,
+    absences: &Absences,
     list: impl FnOnce() -> T,
 ) -> (T, Option<Result<Prepared, Fault>>) {
     let reuses = task_settings::has(attempt.step, REUSE);
-    if !reuses || attempt.plan_threads().get() == 1 {
+    if !reuses || !absences.is_empty() || attempt.plan_threads().get() == 1 {
         return (list(), None);
     }
     thread::scope(|scope| {

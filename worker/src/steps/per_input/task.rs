@@ -17,6 +17,7 @@ use vivat_shared::failed_inputs::{FailedInput, FailedInputs};
 use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
 use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
 
+use super::blame::{cause_of_attempt, check_local_inputs};
 use super::dataset::append_journal;
 use super::writer::Writer;
 use super::{Item, Plan, describe, invalid_item_list, keeps_records};
@@ -93,6 +94,7 @@ pub(super) fn run_inputs(
     let items = unpack(task.plan.tasks.get(number).copied().unwrap_or_default())?;
     let items = Item::decode_all(&items).map_err(invalid_item_list)?;
     attempt.grant.input.set(&describe(&items));
+    check_local_inputs(attempt, &task.opener, &items)?;
 
     match task.run(&items, writer) {
         Ok(report) => {
@@ -246,7 +248,13 @@ impl Task<'_> {
                 .grant
                 .log_end
                 .get(logged.min(OUTPUT_TAIL_BYTES_MAX) + 1);
-            let mut cause = match self.attempt.log.secrets.mask_cause(error.cause()) {
+            let cause = self.attempt.log.secrets.mask_cause(error.cause());
+            if is_judged
+                && let Some(cause) = cause_of_attempt(self.attempt, &item.input.file, &cause)
+            {
+                return Err(Stop::Cause(cause));
+            }
+            let mut cause = match cause {
                 FailureCause::Program { .. } if is_judged && tells_of_a_full_disk(&log) => {
                     let place = disk::describe(self.setting.scratch);
                     let what = format!("the files of a command in {place}");

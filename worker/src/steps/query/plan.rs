@@ -22,6 +22,7 @@ use crate::inputs::whole::whole_input;
 use crate::outputs::dataset::store_broadcast;
 use crate::outputs::delta::{begin_load, inspect_table, reads_no_input};
 use crate::outputs::place::prepare_output;
+use crate::steps::absences::Absences;
 use crate::steps::stages::{
     plan_basis, plan_identity, replan_reasons, stage_fault, stage_setting, survey_outputs,
 };
@@ -117,6 +118,9 @@ fn list_tables(
         Some(written) => vec![list_earlier_output(attempt, written)?],
     };
     LeftOut::sum(&listed).tell_hidden(attempt.grant);
+    let mut absences = Absences::from_output(attempt);
+    absences.add_inputs(&listed);
+    absences.report(attempt)?;
 
     let is_last = usize::from(attempt.id.task.round.step) + 1 == attempt.spec.steps.len();
     let mut target = first_target(attempt);

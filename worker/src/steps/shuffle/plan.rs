@@ -12,6 +12,7 @@ use crate::inputs::fingerprint::input_fingerprint;
 use crate::inputs::listing::{list_earlier_output, list_files};
 use crate::inputs::splits::{SendChunk, write_splits};
 use crate::outputs::place::prepare_output;
+use crate::steps::absences::Absences;
 
 /// Checks the program, its parameters, the inputs and the output, in the order in which errors
 /// help the user most, and sends the splits. `slots` is the number of slots that can run the
@@ -37,6 +38,8 @@ pub(crate) fn run(
         None => list_files(attempt, attempt.step, datasets)?,
         Some(written) => list_earlier_output(attempt, written)?.files,
     };
+    // An input without files has failed the listing.
+    Absences::from_output(attempt).report(attempt)?;
     let listed = previous.is_none().then_some(files.as_slice());
     let fingerprint = input_fingerprint(attempt, datasets, listed);
     let Prepared {

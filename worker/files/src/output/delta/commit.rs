@@ -18,6 +18,7 @@ use std::{io, thread};
 use serde::Deserialize;
 use vivat_engine::delta_log::{self, AddedFile, Commit, DeltaLog, Removes, RivalChange};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::delta::commit_name;
 use vivat_shared::details::{
     Details, DroppedPartitions, LoadStart, StaleLedger, StaleReason, TableCommit,
 };
@@ -31,6 +32,7 @@ use super::writer::Writer;
 use super::{DeltaTable, Exclusion, IfExists, PENDING_FOLDER};
 use crate::output::AcceptedTask;
 use crate::output::faults::point;
+use crate::output::gate::may_take_effect;
 use crate::output::table_files::{check_partitions, join_journals};
 use crate::output::tag::JOURNAL_SUFFIX;
 use crate::results::Journal;
@@ -108,8 +110,17 @@ impl DeltaTable {
         planned: LoadStart,
         tasks: &[AcceptedTask],
     ) -> Result<CommitEnd, FailureCause> {
+        point("commit-begin").map_err(|error| self.cause(&error))?;
+        self.try_commit(planned, tasks)
+            .map_err(|cause| self.gate.add_doubt(cause))
+    }
+
+    fn try_commit(
+        &self,
+        planned: LoadStart,
+        tasks: &[AcceptedTask],
+    ) -> Result<CommitEnd, FailureCause> {
         let failed = |error: io::Error| self.cause(&error);
-        point("commit-begin").map_err(failed)?;
         let LoadStart { commits, ledger_id } = planned;
         // This comes first, because an attempt that commits meanwhile deletes the journals.
         let mut staged = self.staged(tasks, ledger_id);
@@ -124,6 +135,7 @@ impl DeltaTable {
                 self.sweep(Vec::new());
                 return Ok(CommitEnd::Done(Details::default()));
             }
+            self.gate.set_doubt(false);
             if staged.is_ok() && !self.has_first_plan().map_err(failed)? {
                 // Another attempt may have committed just now, which the next turn finds.
                 staged = self.staged(tasks, ledger_id);
@@ -203,7 +215,7 @@ impl DeltaTable {
         if journal.rewrite.is_none()
             && let Err(cause) = check_partitions(&journal, &definition.partition_by)
         {
-            self.sweep(journal.files().map(|file| file.name.clone()).collect());
+            self.abandon(journal.files().map(|file| file.name.clone()).collect());
             return Err(cause);
         }
 
@@ -300,7 +312,7 @@ impl DeltaTable {
             return Ok(CommitEnd::Outdated(cause));
         }
         if conflict.is_final() {
-            self.sweep(staged.own_files());
+            self.abandon(staged.own_files());
         }
         Err(cause)
     }
@@ -327,7 +339,7 @@ impl DeltaTable {
             return Ok(());
         };
 
-        self.sweep(staged.own_files());
+        self.abandon(staged.own_files());
         Err(FailureCause::InvalidParameter {
             program: PROGRAM.to_owned(),
             parameter: RELOAD.to_owned(),
@@ -397,9 +409,13 @@ impl DeltaTable {
         }
 
         point("version-write")?;
-        if !log.commit(&staged.commit, &transactions)?
-            || self.retract_if_cleaned(log, writer.version, commits)?
-        {
+        self.pass_gate_unless_guarded(writer)?;
+        // If the version is taken, that may be by a try of this request whose answer was lost.
+        self.gate.set_doubt(true);
+        let has_won = log
+            .commit(&staged.commit, &transactions)
+            .inspect_err(|error| self.gate.set_doubt(self.may_exist(writer.version, error)))?;
+        if !has_won || self.retract_if_cleaned(log, writer.version, commits)? {
             return Ok(false);
         }
         if let Err(error) = self.record_commit(writer) {
@@ -416,6 +432,11 @@ impl DeltaTable {
         }
         self.sweep(garbage);
         Ok(true)
+    }
+
+    /// Returns true if a version may have been written, although its put has failed.
+    fn may_exist(&self, version: u64, error: &io::Error) -> bool {
+        may_take_effect(error) || !matches!(self.store.stat(&commit_name(version)), Ok(None))
     }
 
     /// Returns the data files of the job's attempts that were not accepted.
@@ -445,6 +466,13 @@ impl DeltaTable {
             .flat_map(Journal::files)
             .map(|file| &file.name);
         Ok(names.filter(|name| !kept.contains(name)).cloned().collect())
+    }
+
+    /// Sweeps after a job that cannot commit. A late attempt would delete the notes of a retry.
+    fn abandon(&self, garbage: Vec<String>) {
+        if self.gate.pass().is_ok() {
+            self.sweep(garbage);
+        }
     }
 
     /// Deletes some files, and then the notes of this job and the old ones of others. What stays

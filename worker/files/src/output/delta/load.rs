@@ -190,10 +190,31 @@ impl Load {
         let writer = table.claim(self.first_plan.version)?;
         folder.put_new(MARKER, &[]).map_err(failed)?;
         let note = serde_json::to_vec(&self.first_plan).map_err(|error| failed(error.into()))?;
-        folder
+        let is_first = folder
             .put_new(&table.first_plan_name(), &note)
             .map_err(failed)?;
+        if !is_first {
+            self.check_rival_note()?;
+        }
         Ok(writer)
+    }
+
+    /// Fails a plan that has read an earlier version than another plan of its job has noted.
+    ///
+    /// Two plans may run at once, and masters may accept either. The commit looks for conflicts
+    /// only after the noted version, so it would miss those in between. The next plan reads the
+    /// note first.
+    fn check_rival_note(&self) -> Result<(), FailureCause> {
+        let table = &self.table;
+        if table.if_exists == IfExists::Append && !table.reads_table {
+            return Ok(());
+        }
+        let noted = table.first_plan().map_err(|error| table.cause(&error))?;
+        if noted.is_some_and(|noted| noted.version > self.first_plan.version) {
+            let detail = format!("{} has changed between two plans of the job", table.display);
+            return Err(FailureCause::Storage { detail });
+        }
+        Ok(())
     }
 
     /// Returns `None` if the commit leaves the list of loaded files as it is.
@@ -209,5 +230,59 @@ impl Load {
             job: self.table.owner.tag(),
             ..self.files.into_ledger()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use vivat_shared::table_output::TableOutput;
+
+    use super::*;
+    use crate::output::delta::Place;
+    use crate::output::{Directory, Durability, Owner, PlanTrace};
+
+    fn plan(directory: &Directory, version: u64) -> Result<Option<LoadStart>, FailureCause> {
+        let place = Place::Directory(directory.clone());
+        let load = Load {
+            table: DeltaTable::new(place, &TableOutput::default(), true),
+            target: Target::default(),
+            first_plan: FirstPlan {
+                version: Some(version),
+                commits: 0,
+            },
+            is_committed: false,
+            files: LoadedFiles::default(),
+            stale_ledger: None,
+        };
+        load.begin(drop)
+    }
+
+    fn table_in(folder: &tempfile::TempDir) -> Directory {
+        let path = folder.path().join("lake/table");
+        let mut directory = Directory::new(&path, "table", Owner::NOBODY).unwrap();
+        directory.durability = Durability::Temporary;
+        directory
+    }
+
+    #[test]
+    fn plan_fails_if_another_plan_of_its_job_has_noted_a_later_version() {
+        let folder = tempfile::tempdir().unwrap();
+        let directory = table_in(&folder);
+        for (version, is_safe) in [(6, true), (5, false), (6, true), (7, true)] {
+            assert_eq!(plan(&directory, version).is_ok(), is_safe, "{version}");
+        }
+    }
+
+    #[test]
+    fn only_the_first_plan_creates_a_table() {
+        let folder = tempfile::tempdir().unwrap();
+        let first = table_in(&folder);
+        let mut later = first.clone();
+        later.plan_trace = Some(PlanTrace::Table);
+        assert!(plan(&later, 0).is_err());
+        assert_eq!(first.vacant_folders(PlanTrace::Table).len(), 3);
+
+        plan(&first, 0).unwrap();
+        plan(&later, 0).unwrap();
     }
 }

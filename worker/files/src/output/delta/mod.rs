@@ -44,12 +44,12 @@ pub(super) use self::writer::{Exclusion, RECEIPT_FOLDER};
 use super::directory::LocalTable;
 use super::objects::Objects;
 use super::store::Staging;
-use super::{Directory, Owner, PendingFiles, TableFiles};
+use super::{Directory, Gate, Owner, PendingFiles, TableFiles};
 
 /// The folder with Vivat's own files. Delta's tools leave names alone that begin with `_`.
 const OWN_FOLDER: &str = "_vivat/";
 pub(super) const PENDING_FOLDER: &str = "_vivat/_pending/";
-const MARKER: &str = "_vivat/marker";
+pub(super) const MARKER: &str = "_vivat/marker";
 /// Ends the application of a job whose cluster ends with its command.
 const EMBEDDED_SUFFIX: &str = "-embedded";
 
@@ -126,6 +126,7 @@ pub struct DeltaTable {
     store: Arc<dyn TableStore>,
     owner: Owner,
     display: String,
+    gate: Gate,
     if_exists: IfExists,
     /// The job's cluster ends with its command, so nobody can retry the job.
     pub is_embedded: bool,
@@ -147,6 +148,10 @@ pub enum Place {
 impl DeltaTable {
     /// Returns the table of a job, without reading it.
     pub fn new(place: Place, output: &TableOutput, overwrites: bool) -> Self {
+        let gate = match &place {
+            Place::Directory(directory) => directory.gate.clone(),
+            Place::Objects(objects) => objects.gate.clone(),
+        };
         let (owner, display, store): (_, _, Arc<dyn TableStore>) = match place {
             Place::Directory(directory) => (
                 directory.owner,
@@ -168,6 +173,7 @@ impl DeltaTable {
             store,
             owner,
             display,
+            gate,
             if_exists,
             is_embedded: false,
             output: output.clone(),

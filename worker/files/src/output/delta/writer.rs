@@ -81,6 +81,7 @@ impl DeltaTable {
         if let Some(name) = writer.unguarded_name()
             && writer.recorded.as_deref() != Some(name)
         {
+            self.gate.pass().map_err(failed)?;
             self.store.put(WRITER, name.as_bytes()).map_err(failed)?;
         }
         Ok(writer)
@@ -148,6 +149,15 @@ impl DeltaTable {
         )))
     }
 
+    /// Puts a commit past recall, unless it could do no harm however late it comes. That takes a
+    /// link or a condition, and a table that no unguarded writer shares.
+    pub(super) fn pass_gate_unless_guarded(&self, writer: &Writer) -> io::Result<()> {
+        let is_guarded = writer.exclusion == Exclusion::All
+            && writer.recorded.is_none()
+            && !self.output.is_single_writer;
+        if is_guarded { Ok(()) } else { self.gate.pass() }
+    }
+
     /// Writes the receipt of a commit, if the table needs one.
     pub(super) fn record_commit(&self, writer: &Writer) -> io::Result<()> {
         let is_guarded = writer.exclusion == Exclusion::All;
@@ -177,7 +187,7 @@ mod tests {
     use super::*;
     use crate::output::delta::Place;
     use crate::output::directory::LocalTable;
-    use crate::output::{Directory, Owner};
+    use crate::output::{Directory, Gate, Owner};
 
     /// Returns a table as a local disk has it, and as a mount without links has it.
     fn local_and_mounted(path: &Path) -> (DeltaTable, DeltaTable) {
@@ -217,6 +227,29 @@ mod tests {
             local.output.is_single_writer = is_single_writer;
             local.record_commit(&local.claim(None).unwrap()).unwrap();
         }
+    }
+
+    #[test]
+    fn stopped_attempt_neither_records_a_writer_nor_adds_an_unguarded_version() {
+        let folder = tempfile::tempdir().unwrap();
+        let (mut local, mut mounted) = local_and_mounted(folder.path());
+        let guarded = local.claim(None).unwrap();
+        let unguarded = mounted.claim(None).unwrap();
+        let cancel = vivat_engine::CancelFlag::default();
+        cancel.cancel();
+        local.gate = Gate::new(cancel, Arc::default(), false);
+        mounted.gate = local.gate.clone();
+
+        assert!(local.pass_gate_unless_guarded(&guarded).is_ok());
+        assert!(mounted.pass_gate_unless_guarded(&unguarded).is_err());
+        local.output.is_single_writer = true;
+        assert!(local.pass_gate_unless_guarded(&guarded).is_err());
+
+        let record = folder.path().join(WRITER);
+        fs::write(&record, "later:/mnt").unwrap();
+        mounted.output.is_single_writer = true;
+        assert!(refusal(&mounted).contains("stopped"));
+        assert_eq!(fs::read_to_string(record).unwrap(), "later:/mnt");
     }
 
     #[test]

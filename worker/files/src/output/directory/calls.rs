@@ -87,6 +87,12 @@ pub(super) fn is_on_nfs(folder: &Path) -> bool {
     rustix::fs::statfs(folder).is_ok_and(|found| i128::from(found.f_type) == NFS_MAGIC)
 }
 
+/// Returns true for a folder on Linux's FUSE.
+pub(super) fn is_on_fuse(folder: &Path) -> bool {
+    const FUSE_MAGIC: i128 = 0x6573_5546;
+    rustix::fs::statfs(folder).is_ok_and(|found| i128::from(found.f_type) == FUSE_MAGIC)
+}
+
 /// Returns true for the name under which NFS, FUSE or SMB keeps a deleted file while it is open.
 pub(super) fn is_deleted_file(name: &OsStr) -> bool {
     let forms = [(".nfs", 24), (".fuse_hidden", 16), (".__smb", 4)];

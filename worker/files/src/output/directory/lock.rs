@@ -30,6 +30,8 @@ pub(super) struct Lock {
 impl Directory {
     pub(super) fn lock(&self) -> io::Result<Lock> {
         step("lock")?;
+        // No other attempt could commit while a stalled one held the lock.
+        self.gate.pass()?;
         let (path, deadline) = (self.beside("vivat-lock"), Instant::now() + WAIT_MAX);
         while Instant::now() < deadline {
             match self.lock_if_free(&path) {

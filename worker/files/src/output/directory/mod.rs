@@ -18,6 +18,7 @@ mod calls;
 mod listing;
 mod lock;
 mod markers;
+mod mount;
 mod part;
 mod partitions;
 pub(super) mod probe;
@@ -42,13 +43,14 @@ use vivat_shared::threads;
 use vivat_store::is_full;
 
 pub use self::calls::{is_mount_point, rename_no_replace};
+pub use self::mount::PlanTrace;
 use self::part::PartFile;
 pub use self::rights::copy_rights;
 pub(super) use self::table::LocalTable;
 use super::faults::{point, step};
 use super::part::Part;
 use super::store::{Change, Contents, Layout, StagedFile, Staging, Store, Swap};
-use super::{Abilities, Owner};
+use super::{Abilities, Gate, Owner};
 use crate::results::{PENDING, ResultFile};
 
 /// What the keys of the files in the staging directory begin with.
@@ -107,6 +109,10 @@ impl Durability {
 pub struct Directory {
     /// When files are synced.
     pub durability: Durability,
+    /// The attempt that writes it.
+    pub gate: Gate,
+    /// What the job's plan has left here. Nothing is created at a place that lacks it.
+    pub plan_trace: Option<PlanTrace>,
     pub(super) owner: Owner,
     pub(super) display: String,
     /// The directory that readers see.
@@ -133,6 +139,8 @@ impl Directory {
         };
         Ok(Self {
             durability: Durability::SyncedEarly,
+            gate: Gate::default(),
+            plan_trace: None,
             owner,
             display: display.to_owned(),
             target: parent.join(name),
@@ -182,6 +190,7 @@ impl Directory {
         step("pending-create")?;
         File::create(path)
             .or_else(|_no_folder| {
+                self.require_trace()?;
                 let is_first = !self.pending().is_dir();
                 // Another task may have made it, and not set its rights yet.
                 self.create_work_folder(&self.pending())?;
@@ -261,14 +270,21 @@ impl Staging for Directory {
 }
 
 impl Store for Directory {
-    fn list(&self, _: &Layout) -> io::Result<Contents> {
-        self.contents()
+    fn list(&self, layout: &Layout) -> io::Result<Contents> {
+        let mut contents = self.contents()?;
+        if !layout.has_named_files() {
+            // Another plan of the same retry may have made the folder anew.
+            let parts = format!("{STAGING}part-");
+            contents.has_staging &= contents.staged.keys().any(|key| key.starts_with(&parts));
+        }
+        Ok(contents)
     }
 
     fn begin(&self) -> io::Result<()> {
         if self.staging().is_dir() {
             return Ok(());
         }
+        self.require_trace()?;
         point("staging-create")?;
         self.create_work_folder(&self.staging())
             .map_err(at(&self.staging()))?;

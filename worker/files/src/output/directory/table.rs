@@ -75,6 +75,7 @@ impl LocalTable {
     /// Creates a file that does not exist, and the folders above it.
     fn create_file(&self, name: &str) -> io::Result<File> {
         let path = self.path(name)?;
+        self.directory.require_trace()?;
         let create = || {
             self.create_folder_of(&path)?;
             File::create_new(&path).map_err(at(&path))
@@ -90,6 +91,7 @@ impl LocalTable {
         let Some(folder) = path.parent().filter(|folder| !folder.is_dir()) else {
             return Ok(());
         };
+        self.directory.require_trace()?;
         self.create_folder_of(folder)?;
         match fs::create_dir(folder) {
             Err(_) if folder.is_dir() => {}
@@ -164,6 +166,11 @@ impl TableFolder for LocalTable {
             link_new
         } else {
             rename_new
+        };
+        // The sync before may have taken long, and the name may be free again by now.
+        let publish = |new: &Path, path: &Path| {
+            self.directory.gate.check_is_running()?;
+            publish(new, path)
         };
         match self.write_whole(name, bytes, publish) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),

@@ -32,6 +32,7 @@ use vivat_shared::limits::INPUT_FILES_MAX;
 use self::part::ObjectPart;
 pub use self::read::{ObjectResult, ReadError};
 pub(crate) use self::sweep::skip_undeleted;
+use super::Gate;
 use super::manifest::{Manifest, ManifestError};
 use super::part::Part;
 use super::store::{Change, Contents, Layout, Listing, StagedFile, Staging, Stat, Store, Swap};
@@ -50,6 +51,8 @@ const CALLS_AT_ONCE: usize = 48;
 /// The prefix of one job's output.
 #[derive(Debug, Clone)]
 pub struct Objects {
+    /// The attempt that writes it.
+    pub gate: Gate,
     pub(super) owner: Owner,
     pub(super) display: String,
     prefix: RemoteObject,
@@ -79,6 +82,7 @@ impl Objects {
             .object(&location)
             .map_err(|error| error.of_output(&display))?;
         Ok(Self {
+            gate: Gate::default(),
             owner,
             display,
             prefix,

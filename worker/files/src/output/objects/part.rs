@@ -120,9 +120,7 @@ impl ObjectPart {
                 () = stopped.cancelled() => Err(remote::stopped()),
             }
         };
-        upload
-            .under_way
-            .push_back(self.waiting.runtime.spawn(sending));
+        upload.under_way.push_back(self.waiting.spawn(sending));
         upload.begun += 1;
         Ok(())
     }
@@ -182,9 +180,7 @@ impl StagedFile for ObjectPart {
         }
         step("object-put")?;
         let waiting = self.waiting.clone();
-        let sending = waiting
-            .runtime
-            .spawn(put(self.object.clone(), std::mem::take(&mut self.buffer)));
+        let sending = waiting.spawn(put(self.object.clone(), std::mem::take(&mut self.buffer)));
         let sending = tokio_util::task::AbortOnDropHandle::new(sending);
         Ok(Finishing::Sending(Box::new(move || {
             Ok(stamp(waiting.wait(sending)???))

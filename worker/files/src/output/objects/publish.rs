@@ -43,7 +43,16 @@ impl Objects {
             (Some(tag), Some((found, version))) if found.tag() == *tag => PutMode::Update(version),
             _ => return Ok(Swap::Lost),
         };
+        let conditions = self.conditions(PENDING).await?;
+        let is_guarded = if manifest.replaced.is_some() {
+            conditions.guards_all()
+        } else {
+            conditions.guards_creation
+        };
         step("manifest-put")?;
+        if !is_guarded {
+            self.gate.pass()?;
+        }
         let Some(version) = self.put(MANIFEST, manifest.to_json(), mode).await? else {
             return Ok(Swap::Lost);
         };
@@ -86,6 +95,7 @@ impl Objects {
         let mut uncopied = Uncopied::new();
         if let Some(unfinished) = manifest.unfinished.take() {
             step("finish-begin")?;
+            self.gate.pass()?;
             self.withdraw_success(&manifest).await?;
             uncopied = self.copy_files(&manifest).await?;
             let is_deep = manifest.files.is_some()
@@ -114,6 +124,8 @@ impl Objects {
             return Ok(Some(uncopied));
         }
         step("success-put")?;
+        // A later job may have withdrawn the marker.
+        self.gate.pass()?;
         self.put(SUCCESS, Vec::new(), PutMode::Create).await?;
         Ok(Some(uncopied))
     }

@@ -39,6 +39,7 @@ pub enum Flag {
     Reuse,
 }
 
+#[derive(Clone)]
 pub struct Job {
     pub program: Program,
     pub flag: Flag,

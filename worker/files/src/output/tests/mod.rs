@@ -4,7 +4,9 @@ mod bucket;
 mod cases;
 mod file_systems;
 mod job;
+mod late;
 mod model;
+mod mounts;
 mod place;
 mod stores;
 

@@ -19,7 +19,7 @@ use vivat_shared::job::{InputPattern, Visibility};
 
 use super::bucket::Bucket;
 use crate::output::objects::Objects;
-use crate::output::{Directory, Durability, Layout, Manifest, Output, Owner};
+use crate::output::{Directory, Durability, Gate, Layout, Manifest, Output, Owner};
 use crate::remote::{Location, Stores, Waiting};
 use crate::source::list_remote;
 
@@ -35,6 +35,7 @@ fn waiting() -> Waiting {
     Waiting {
         runtime: RUNTIME.handle().clone(),
         stopped: Default::default(),
+        requests: Default::default(),
     }
 }
 
@@ -144,12 +145,19 @@ impl Place {
             cluster: ClusterId(u128::from(self.next()) << 96),
             job: JobId(1),
         };
+        self.output_of(owner, layout, Gate::default())
+    }
+
+    /// Returns the output of a job as one of its attempts has it.
+    pub fn output_of(&self, owner: Owner, layout: Layout, gate: Gate) -> Output {
         if self.backend == Backend::Objects {
-            let objects = Objects::new(&self.stores, self.url, owner, waiting()).unwrap();
+            let mut objects = Objects::new(&self.stores, self.url, owner, waiting()).unwrap();
+            objects.gate = gate;
             return Output::from_objects(objects, layout);
         }
         let mut directory = Directory::new(&self.path("top/out"), "out", owner).unwrap();
         directory.durability = Durability::Temporary;
+        directory.gate = gate;
         Output::from_directory(directory, layout)
     }
 

@@ -93,6 +93,10 @@ impl DeltaTable {
 
         for names in [garbage.notes, garbage.data, garbage.ledgers, garbage.log] {
             point("table-sweep").map_err(failed)?;
+            if !names.is_empty() {
+                // Later, a restored or a new table may need these names.
+                self.gate.pass().map_err(failed)?;
+            }
             self.store.remove_with_folders(names).map_err(failed)?;
         }
         Ok(garbage.report)

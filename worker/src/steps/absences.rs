@@ -1,0 +1,114 @@
+//! Lets another worker look where a plan finds nothing, although that is no error.
+//!
+//! A worker that lacks a mount sees an empty folder. A load would take that for a source without
+//! new files, and a job would create its output there. Only places that every worker should see
+//! count. A plan collects all of them before it changes anything, so one more plan is enough.
+
+use vivat_files::output::Directory;
+use vivat_shared::details::{Absence, Details, GrantTerms};
+use vivat_shared::job::{OutputLocation, Visibility, is_url};
+
+use crate::attempt::{Attempt, Fault};
+use crate::inputs::listing::Listed;
+use crate::outputs::mount::plan_trace;
+use crate::outputs::output_owner;
+
+/// The places where a plan has found nothing. They are bounded like those that masters keep, or a
+/// plan could be handed back for one that no grant can name.
+#[derive(Default)]
+pub(super) struct Absences(Details);
+
+impl Absences {
+    /// Looks at the job's output, and changes nothing.
+    ///
+    /// Each empty or missing folder above it is a place of its own. So a worker that lacks `/nas`
+    /// does not seem to agree with one that only lacks the new folder `/nas/results/today`.
+    pub(super) fn from_output(attempt: &Attempt<'_>) -> Self {
+        let mut absences = Self::default();
+        let OutputLocation::Directory {
+            path,
+            display,
+            visibility: Visibility::Everyone,
+        } = &attempt.spec.output
+        else {
+            return absences;
+        };
+        let Ok(directory) = Directory::new(path.as_ref(), display, output_owner(attempt.grant))
+        else {
+            return absences;
+        };
+
+        let folders = directory.vacant_folders(plan_trace(attempt.spec));
+        // A job must not learn what a closed directory has. Its plan fails later.
+        let rules = &attempt.services.rules;
+        if !folders.is_empty() && rules.output(path.as_ref(), display).is_ok() {
+            absences.add(display.clone());
+            for folder in &folders[1..] {
+                absences.add(format!("file://{}", folder.display()));
+            }
+        }
+        absences
+    }
+
+    /// Adds the local inputs without any file. Only those of `--only-new` are listed like that.
+    pub(super) fn add_inputs(&mut self, inputs: &[Listed]) {
+        for input in inputs {
+            if input.files.is_empty()
+                && input.left_out.failed.is_empty()
+                && let Some(pattern) = &input.pattern
+                && pattern.visibility == Visibility::Everyone
+                && pattern.dataset().is_none()
+                && !is_url(&pattern.path)
+            {
+                self.add(pattern.display.clone());
+            }
+        }
+    }
+
+    fn add(&mut self, place: String) {
+        self.0.add(&Absence { place });
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Tells the places. Hands the plan back if another worker can look at one that is new.
+    pub(super) fn report(self, attempt: &Attempt<'_>) -> Result<(), Fault> {
+        // The listing of a stopped attempt ends early.
+        if attempt.is_stopped() {
+            return Err(Fault::Stopped);
+        }
+        attempt.grant.tell_all(&self.0);
+        let terms = attempt.grant.details.get().unwrap_or_default();
+        if self.need_second_look(&terms) {
+            attempt.grant.give_way();
+            return Err(Fault::Stopped);
+        }
+        Ok(())
+    }
+
+    fn need_second_look(&self, terms: &GrantTerms) -> bool {
+        let mut absences = self.0.all::<Absence>();
+        terms.asks_others && absences.any(|absence| !terms.known_absent.contains(&absence.place))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plan_goes_on_once_another_worker_has_missed_all_that_it_tells() {
+        let mut absences = Absences::default();
+        (0..20).for_each(|number| absences.add(format!("file:///nas/{number}")));
+        let mut terms = GrantTerms::default();
+        assert!(!absences.need_second_look(&terms));
+
+        terms.asks_others = true;
+        terms.known_absent = absences.0.all().map(|told: Absence| told.place).collect();
+        assert!(!absences.need_second_look(&terms));
+        terms.known_absent.pop();
+        assert!(absences.need_second_look(&terms));
+    }
+}
