@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 use vivat_testkit::dice::Dice;
 
 use crate::harness::QueryProcesses;
-use crate::home::{Home, poll};
+use crate::home::{Home, JOBS_AMID_A_FAULT, poll};
+use crate::lanes::{Lane, Work};
+use crate::partial::Partial;
 use crate::place::Place;
 use crate::stalls::Stalls;
 use crate::{MASTERS, Node, WORKERS, former_binary, nodes};
@@ -26,9 +28,6 @@ const BEYOND_LEASE: Duration = Duration::from_millis(12_500);
 /// are valid from one hour before they are issued, so machines whose clocks differ by
 /// more don't accept each other's certificates.
 const CLOCK_MINUTES: (u64, u64) = (10, 50);
-
-/// Some faults last until so many jobs have ended.
-const JOBS_AMID_A_FAULT: u32 = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
@@ -76,11 +75,13 @@ pub enum Fault {
     /// Masters and workers are upgraded one after the other. The next time, the workers go back to
     /// the former release first; the masters no longer can.
     Upgrade,
+    /// A worker or the store is half broken.
+    Partial(Partial),
 }
 
 impl Fault {
-    /// All faults.
-    pub const ALL: [Self; 20] = [
+    /// All faults that are not partial.
+    const WHOLE: [Self; 20] = [
         Self::KillLeader,
         Self::KillTwoLeaders,
         Self::KillWorker,
@@ -102,6 +103,11 @@ impl Fault {
         Self::LoseReplies,
         Self::Upgrade,
     ];
+
+    /// Returns all faults.
+    pub fn all() -> Vec<Self> {
+        [&Self::WHOLE[..], &Partial::ALL.map(Self::Partial)].concat()
+    }
 }
 
 impl fmt::Display for Fault {
@@ -127,6 +133,7 @@ impl fmt::Display for Fault {
             Self::KillQueryProcesses => "kill-query-processes",
             Self::LoseReplies => "lose-replies",
             Self::Upgrade => "upgrade",
+            Self::Partial(partial) => return fmt::Display::fmt(partial, f),
         })
     }
 }
@@ -139,25 +146,34 @@ pub struct Deck {
     left: Vec<Fault>,
     dealt: BTreeMap<Fault, u32>,
     kill_next: bool,
+    /// The faults that take the places of the next kills of the leader, the first one last.
+    instead: Vec<Fault>,
 }
 
 impl Deck {
-    pub fn new(dice: Dice, only: Option<Fault>) -> Self {
-        let kinds = only.map_or_else(|| Fault::ALL.to_vec(), |fault| vec![fault]);
+    /// If `partial` names faults, these replace the first kills, and no other partial ones occur.
+    pub fn new(dice: Dice, only: Option<Fault>, partial: &[Fault]) -> Self {
+        let kinds = match only {
+            Some(fault) => vec![fault],
+            None if partial.is_empty() => Fault::all(),
+            None => Fault::WHOLE.to_vec(),
+        };
         Self {
             dice,
             kinds,
             left: Vec::from_iter(former_binary().map(|_| Fault::Upgrade)),
             dealt: BTreeMap::new(),
             kill_next: false,
+            instead: partial.iter().rev().copied().collect(),
         }
     }
 
     /// Returns the next fault and a random generator for its details.
     pub fn deal(&mut self) -> (Fault, Dice) {
         let dice = self.dice.split();
-        let fault = if self.kill_next && self.kinds.len() > 1 {
-            Fault::KillLeader
+        let is_between = self.kill_next && self.kinds.len() > 1;
+        let fault = if is_between {
+            self.instead.pop().unwrap_or(Fault::KillLeader)
         } else {
             if self.left.is_empty() {
                 self.left.clone_from(&self.kinds);
@@ -166,7 +182,7 @@ impl Deck {
             let index = usize::try_from(self.dice.up_to(last)).expect("few faults");
             self.left.swap_remove(index)
         };
-        self.kill_next = fault != Fault::KillLeader;
+        self.kill_next = !is_between && fault != Fault::KillLeader;
         *self.dealt.entry(fault).or_default() += 1;
         (fault, dice)
     }
@@ -182,12 +198,9 @@ impl Deck {
         );
     }
 
-    /// Returns the faults that were never chosen.
-    pub fn missing(&self) -> Vec<Fault> {
-        let missing = self.kinds.iter().copied();
-        missing
-            .filter(|kind| !self.dealt.contains_key(kind))
-            .collect()
+    /// Returns true if each possible fault was chosen.
+    pub fn has_dealt_all(&self) -> bool {
+        self.kinds.iter().all(|kind| self.dealt.contains_key(kind))
     }
 }
 
@@ -212,6 +225,10 @@ pub struct Round<'a, P> {
 impl<P: Place> Round<'_, P> {
     /// Causes the fault, checks that it took effect, and ends it.
     pub fn run(&mut self, fault: Fault) {
+        if fault.may_lose_workers() {
+            // The other workers must take blocks and tasks.
+            self.home.await_trusted();
+        }
         let before = self.home.epochs();
         self.stalls.settle();
         let (leader, term) = self.home.leader();
@@ -266,6 +283,7 @@ impl<P: Place> Round<'_, P> {
             Fault::KillQueryProcesses => self.kill_query_processes(),
             Fault::LoseReplies => self.lose_replies(),
             Fault::Upgrade => self.upgrade(),
+            Fault::Partial(partial) => self.break_by_halves(partial),
         }
         self.home.await_steady(WORKERS);
         let after = self.home.epochs();
@@ -274,6 +292,21 @@ impl<P: Place> Round<'_, P> {
             kept,
             "{fault}: workers were declared lost: {before:?}, now {after:?}"
         );
+    }
+
+    /// One more lane runs jobs of the kind that meets the fault.
+    fn break_by_halves(&mut self, fault: Partial) {
+        self.home.await_trusted();
+        let lane = Lane::start(self.home, vec![Work::Submitted(fault.victim())]);
+        let worker = self.some_worker_number();
+        fault.cause(
+            self.place,
+            self.home,
+            worker,
+            &mut self.dice,
+            Duration::ZERO,
+        );
+        lane.finish();
     }
 
     fn lose_packets(&mut self) {
@@ -292,7 +325,7 @@ impl<P: Place> Round<'_, P> {
         self.other_leader(leader, term);
         self.place.kill(worker);
         self.place.start(Node::Master(leader));
-        self.await_jobs();
+        self.home.await_jobs();
         self.place.start(worker);
         self.home.await_newcomer(&before);
     }
@@ -307,7 +340,7 @@ impl<P: Place> Round<'_, P> {
             processes.pause();
             (processes.exist() && QueryProcesses::is_awaited_by(*worker)).then_some(processes)
         };
-        self.home.tally.query_kills.fetch_add(1, Ordering::SeqCst);
+        self.home.tally.costly_faults.fetch_add(1, Ordering::SeqCst);
         let processes = poll(
             "a busy query process",
             || workers.iter().find_map(catch),
@@ -317,7 +350,7 @@ impl<P: Place> Round<'_, P> {
         for worker in workers {
             QueryProcesses::find(worker).signal(rustix::process::Signal::CONT);
         }
-        self.home.tally.query_kills.fetch_add(1, Ordering::SeqCst);
+        self.home.tally.costly_faults.fetch_add(1, Ordering::SeqCst);
     }
 
     fn lose_replies(&self) {
@@ -352,13 +385,7 @@ impl<P: Place> Round<'_, P> {
     fn replace(&mut self, node: Node, binary: Option<PathBuf>) {
         self.place.install(node, binary);
         self.roll(Fault::Upgrade, std::iter::once(node));
-        self.await_jobs();
-    }
-
-    fn await_jobs(&self) {
-        let count = || self.home.tally.jobs.load(Ordering::SeqCst);
-        let wanted = count() + JOBS_AMID_A_FAULT;
-        poll("more jobs", || Some(count()), |jobs| *jobs >= wanted);
+        self.home.await_jobs();
     }
 
     fn kill_two_leaders(&mut self, leader: usize, term: u64) {
@@ -445,8 +472,12 @@ impl<P: Place> Round<'_, P> {
     }
 
     fn some_worker(&mut self) -> Node {
+        Node::Worker(self.some_worker_number())
+    }
+
+    fn some_worker_number(&mut self) -> usize {
         let worker = self.dice.up_to(WORKERS as u64 - 1);
-        Node::Worker(usize::try_from(worker).expect("few workers"))
+        usize::try_from(worker).expect("few workers")
     }
 
     /// Keeps the fault for a while.

@@ -6,18 +6,21 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
 use tempfile::TempDir;
 use vivat_client::{ClientOptions, LeaderClient};
 use vivat_ground::Transport;
 use vivat_identity::{Keyring, files};
 
-use crate::harness::{Status, describe, parse, vivat, words};
+use crate::harness::{Status, command, describe, parse, vivat, words};
 use crate::loads::Lake;
+use crate::place::Place;
+use crate::{Node, store};
 
 /// Time limit for the cluster to recover after a fault.
 pub const STEADY_WITHIN: Duration = Duration::from_secs(60);
@@ -25,8 +28,14 @@ pub const STEADY_WITHIN: Duration = Duration::from_secs(60);
 pub const JOB_DEADLINE: Duration = Duration::from_secs(180);
 /// The share of a process's calls to the leader that lose their first reply.
 pub const LOST_REPLIES: &str = "VIVAT_LOST_REPLIES_PERCENT";
-/// Time between two checks. Each check starts a process.
+/// Time limit for a verdict to pass at the real times. After many relapses it lasts 16 minutes.
+const VERDICT_MAX: Duration = Duration::from_secs(17 * 60);
+/// Time between two checks. Each check starts a process, so a long wait makes fewer.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(1);
+const LOOK_SHARE: u32 = 30;
+/// Some faults last until so many jobs have ended.
+pub const JOBS_AMID_A_FAULT: u32 = 2;
 
 /// The file with the administrator's identity.
 const IDENTITY: &str = "admin.pem";
@@ -48,7 +57,14 @@ pub struct Home {
     admin: Keyring,
     /// `None` if the workers share no folder.
     pub lake: Option<Lake>,
+    /// `None` if the workers have no object store.
+    pub store_port: Option<u16>,
+    /// Keeps apart the files and tables of jobs that run at the same time.
+    pub lane: String,
+    /// By how much masters and workers shorten the times of health.
+    pub health_speed: u32,
     pub tally: Arc<Tally>,
+    oracle: Arc<OnceLock<Vec<u8>>>,
 }
 
 /// What faults and jobs tell one another.
@@ -58,30 +74,82 @@ pub struct Tally {
     pub jobs: AtomicU32,
     /// How many of the team's next commands lose the first reply to each call.
     pub lossy_commands: AtomicU32,
-    /// It is odd while query processes are being killed, and rises before and after that.
-    pub query_kills: AtomicU32,
+    /// It is odd during a fault that may make attempts fail, and rises before and after it.
+    pub costly_faults: AtomicU32,
     pub upgrades: AtomicU32,
+    lanes: AtomicU32,
+    begun: AtomicU32,
+    /// The numbers of the jobs that [`Home::await_running_jobs`] would wait for.
+    running: Mutex<BTreeSet<u32>>,
+}
+
+impl Tally {
+    /// Counts a job as running, until the result is dropped.
+    pub fn begin_job(&self) -> RunningJob<'_> {
+        let number = self.begun.fetch_add(1, Ordering::SeqCst);
+        self.running().insert(number);
+        RunningJob {
+            tally: self,
+            number,
+        }
+    }
+
+    fn running(&self) -> MutexGuard<'_, BTreeSet<u32>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// See [`Tally::begin_job`].
+pub struct RunningJob<'a> {
+    tally: &'a Tally,
+    number: u32,
+}
+
+impl Drop for RunningJob<'_> {
+    fn drop(&mut self) {
+        self.tally.running().remove(&self.number);
+    }
 }
 
 impl Home {
-    /// Creates a directory for clients that act as this administrator.
-    pub fn new(addresses: String, admin: Keyring, shared_folder: Option<PathBuf>) -> Self {
+    /// Creates a directory for clients that act as the cluster's administrator.
+    pub fn new(place: &impl Place, health_speed: u32) -> Self {
+        let admin = place.admin();
         let dir = tempfile::tempdir().expect("a temporary directory can be made");
         let text = admin.current().to_pem();
         files::create(&dir.path().join(IDENTITY), &text).expect("the file can be created");
         Self {
             dir: Arc::new(dir),
-            addresses,
+            addresses: place.addresses(),
             admin,
-            lake: shared_folder.map(Lake),
+            lake: place.shared_folder().map(Lake::create),
+            store_port: place.store_port(),
+            lane: "main".to_owned(),
+            health_speed,
             tally: Arc::default(),
+            oracle: Arc::default(),
+        }
+    }
+
+    /// Returns a copy for one more thread of jobs.
+    pub fn with_new_lane(&self) -> Self {
+        Self {
+            lane: format!("lane{}", self.tally.lanes.fetch_add(1, Ordering::SeqCst)),
+            ..self.clone()
         }
     }
 
     /// Runs a `vivat` command against the cluster.
     pub fn vivat(&self, args: &[&str]) -> Output {
-        let args = [args, &["--identity", IDENTITY]].concat();
-        vivat(self.dir.path(), Some(&self.addresses), &args)
+        let mut command = command(self.dir.path());
+        command
+            .args(args)
+            .args(["--identity", IDENTITY])
+            .env("VIVAT_CLUSTER", &self.addresses)
+            .envs(self.store_port.into_iter().flat_map(store::variables));
+        let mut command = assert_cmd::Command::from_std(command);
+        let output = command.timeout(JOB_DEADLINE).output();
+        output.expect("it can be started")
     }
 
     /// Does the same until the command succeeds, because a temporary error must
@@ -194,6 +262,53 @@ impl Home {
         .collect()
     }
 
+    /// Returns what `node list` says about a worker's health.
+    pub fn health(&self, worker: usize) -> Value {
+        let name = Node::Worker(worker).to_string();
+        let nodes = parse(&self.insist(&["node", "list", "-o", "json"]));
+        let mut all = nodes.as_array().expect("a list of workers").iter();
+        let node = all.find(|node| node["name"] == name && node["state"] == "live");
+        node.unwrap_or_else(|| panic!("no live {name} in {nodes}"))["health"].clone()
+    }
+
+    /// Waits until a worker's health is as wanted, for as long as a verdict may last.
+    pub fn await_health(&self, worker: usize, wanted: impl Fn(&Value) -> bool) {
+        let health = || Some(self.health(worker));
+        poll_within(self.verdict_max(), "the end of a verdict", health, wanted);
+    }
+
+    /// Waits until no worker is left out or on trial.
+    pub fn await_trusted(&self) {
+        let nodes = || Some(parse(&self.insist(&["node", "list", "-o", "json"])));
+        let are_trusted = |nodes: &Value| {
+            let all = nodes.as_array().expect("a list of workers").iter();
+            all.map(|node| &node["health"]["status"])
+                .all(|status| status != "unhealthy" && status != "on-trial")
+        };
+        let what = "the return of all workers";
+        poll_within(self.verdict_max(), what, nodes, are_trusted);
+    }
+
+    fn verdict_max(&self) -> Duration {
+        STEADY_WITHIN + VERDICT_MAX / self.health_speed
+    }
+
+    /// Waits until some more jobs have ended.
+    pub fn await_jobs(&self) {
+        let count = || self.tally.jobs.load(Ordering::SeqCst);
+        let wanted = count() + JOBS_AMID_A_FAULT;
+        poll("more jobs", || Some(count()), |jobs| *jobs >= wanted);
+    }
+
+    /// Waits for the end of the jobs that are running now.
+    pub fn await_running_jobs(&self) {
+        let next = self.tally.begun.load(Ordering::SeqCst);
+        let left = || Some(self.tally.running().range(..next).count());
+        // A job's own limit comes first, because that tells which job hangs.
+        let limit = JOB_DEADLINE + STEADY_WITHIN;
+        poll_within(limit, "the end of all jobs", left, |left| *left == 0);
+    }
+
     /// Returns the releases that the workers run.
     pub fn releases(&self) -> BTreeSet<String> {
         let nodes = parse(&self.insist(&["node", "list", "-o", "json"]));
@@ -227,7 +342,11 @@ impl Home {
     }
 
     /// Counts the words in one thread without a cluster, for comparison.
-    pub fn oracle(&self) -> Vec<u8> {
+    pub fn oracle(&self) -> &[u8] {
+        self.oracle.get_or_init(|| self.count_words())
+    }
+
+    fn count_words(&self) -> Vec<u8> {
         let args = [
             "run",
             "--sequential",
@@ -244,16 +363,26 @@ impl Home {
 
 /// Repeats a check until the result is as wanted. Fails after [`STEADY_WITHIN`].
 pub fn poll<T: Debug>(what: &str, look: impl Fn() -> Option<T>, wanted: impl Fn(&T) -> bool) -> T {
+    poll_within(STEADY_WITHIN, what, look, wanted)
+}
+
+/// Like [`poll`], with another limit.
+pub fn poll_within<T: Debug>(
+    limit: Duration,
+    what: &str,
+    look: impl Fn() -> Option<T>,
+    wanted: impl Fn(&T) -> bool,
+) -> T {
     let began = Instant::now();
     let mut last = None;
-    while began.elapsed() < STEADY_WITHIN {
+    while began.elapsed() < limit {
         if let Some(seen) = look() {
             if wanted(&seen) {
                 return seen;
             }
             last = Some(seen);
         }
-        thread::sleep(LOOK_INTERVAL);
+        thread::sleep((began.elapsed() / LOOK_SHARE).clamp(LOOK_INTERVAL, LOOK_INTERVAL_MAX));
     }
-    panic!("{what}: not within {STEADY_WITHIN:?}; last seen: {last:?}");
+    panic!("{what}: not within {limit:?}; last seen: {last:?}");
 }

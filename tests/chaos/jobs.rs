@@ -1,5 +1,5 @@
 //! Larger jobs, one after the other. Word counts are compared with a run without a cluster.
-//! Others have random keys, are queries, or load a Delta table.
+//! Others have random keys, are queries, load a Delta table, or use a shared folder or a store.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,23 +8,26 @@ use std::time::{Duration, Instant};
 
 use crate::harness::{JobView, describe, parse};
 use crate::home::{Home, JOB_DEADLINE, REDUCERS, WORDS};
-use crate::random_keys;
+use crate::loads::Lake;
 use crate::team::Typed;
+use crate::{random_keys, store};
 
 /// Small enough to give each job many tasks, so that faults hit jobs halfway.
 const SPLIT_BYTES: &str = "128KiB";
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-#[derive(Clone, Copy)]
-enum Kind {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
     WordCount,
     RandomKeys,
     Query,
     Load,
+    SharedFolder,
+    Store,
 }
 
 /// A job that the cluster accepted.
-struct Accepted {
+pub struct Accepted {
     kind: Kind,
     key: String,
     id: String,
@@ -44,17 +47,12 @@ impl Jobs {
         let mut kinds = vec![Kind::WordCount, Kind::RandomKeys, Kind::Query];
         kinds.extend(home.lake.as_ref().map(|_| Kind::Load));
 
-        let (own_home, stopped, oracle) = (home.clone(), Arc::clone(&stop), home.oracle());
+        let (own_home, stopped) = (home.clone(), Arc::clone(&stop));
         let submitted = thread::spawn(move || {
             let mut accepted = Vec::new();
             while accepted.len() < kinds.len() || !stopped.load(Ordering::Relaxed) {
                 let key = format!("load-{chapter}-{}", accepted.len());
-                accepted.push(run(
-                    &own_home,
-                    kinds[accepted.len() % kinds.len()],
-                    key,
-                    &oracle,
-                ));
+                accepted.push(run(&own_home, kinds[accepted.len() % kinds.len()], key));
                 own_home.tally.jobs.fetch_add(1, Ordering::SeqCst);
             }
             accepted
@@ -103,20 +101,17 @@ impl Jobs {
 
 /// Runs one job, while no others run, and checks its output.
 pub fn serve_one(home: &Home, chapter: u64) {
-    run(
-        home,
-        Kind::WordCount,
-        format!("load-{chapter}-last"),
-        &home.oracle(),
-    );
+    run(home, Kind::WordCount, format!("load-{chapter}-last"));
 }
 
 /// Submits a job, waits for its end, and checks its output.
-fn run(home: &Home, kind: Kind, key: String, oracle: &[u8]) -> Accepted {
-    let lake = home.lake.as_ref().filter(|_| matches!(kind, Kind::Load));
-    lake.inspect(|lake| lake.add_file());
-    let query_kills = || home.tally.query_kills.load(Ordering::SeqCst);
-    let kills_before = query_kills();
+pub fn run(home: &Home, kind: Kind, key: String) -> Accepted {
+    let _running = home.tally.begin_job();
+    if kind == Kind::Load {
+        lake(home).add_file(&home.lane);
+    }
+    let costly_faults = || home.tally.costly_faults.load(Ordering::SeqCst);
+    let faults_before = costly_faults();
     let id = submit(home, kind, &key);
     let began = Instant::now();
     let ended = loop {
@@ -132,8 +127,8 @@ fn run(home: &Home, kind: Kind, key: String, oracle: &[u8]) -> Accepted {
         thread::sleep(LOOK_INTERVAL);
     };
     assert_eq!(ended.state(), "succeeded", "{id}: {}", ended.0);
-    // Only a killed query process may cost an attempt.
-    if kills_before % 2 == 0 && kills_before == query_kills() {
+    // Only a killed query process or a partial fault may cost an attempt.
+    if faults_before % 2 == 0 && faults_before == costly_faults() {
         assert_eq!(ended.attempts("failed"), 0, "{id}: {}", ended.0);
     }
     let take_output = || {
@@ -143,13 +138,20 @@ fn run(home: &Home, kind: Kind, key: String, oracle: &[u8]) -> Accepted {
         output
     };
     let is_right = match kind {
-        Kind::WordCount => take_output() == oracle,
+        Kind::WordCount => take_output() == home.oracle(),
         Kind::RandomKeys => random_keys::is_right(&take_output()),
         Kind::Query => take_output() == random_keys::answer().as_bytes(),
-        Kind::Load => lake.is_some_and(|lake| lake.is_right(home)),
+        Kind::Load => lake(home).is_loaded(home),
+        Kind::SharedFolder => lake(home).is_counted(&key),
+        Kind::Store => store::is_right(home, &key),
     };
     assert!(is_right, "{id}: its output is wrong: {}", ended.0);
     Accepted { kind, key, id }
+}
+
+fn lake(home: &Home) -> &Lake {
+    let lake = home.lake.as_ref();
+    lake.expect("such jobs run only with a shared folder")
 }
 
 fn submit(home: &Home, kind: Kind, key: &str) -> String {
@@ -164,10 +166,9 @@ fn submit(home: &Home, kind: Kind, key: &str) -> String {
             format!("sql --detach --parts-format csv --split-size 16KiB {output}"),
             Some(random_keys::QUERY),
         ),
-        Kind::Load => {
-            let lake = home.lake.as_ref().expect("loads run only with a lake");
-            (lake.job(), Some("select * from raw"))
-        }
+        Kind::Load => (lake(home).load(&home.lane), Some("select * from raw")),
+        Kind::SharedFolder => (lake(home).word_count(key), None),
+        Kind::Store => (store::job(key), Some(store::QUERY)),
     };
     let line = format!("{job} --key {key}");
     let submitted = home.insist(&line.split(' ').chain(query).collect::<Vec<_>>());

@@ -6,18 +6,23 @@
 //! `cargo test --test chaos -- --jobs 400`        until so many jobs have ended
 //! `cargo test --test chaos -- --only kill-leader --times 60`
 //! `cargo test --test chaos -- --on compose`       with the compose file that users have
+//! `cargo test --test chaos -- --mixed 300`       ten jobs at a time, under partial faults
 //!
 //! Without any of these flags, the program does nothing, so `cargo test --workspace`
 //! stays fast. `--on processes` uses plain processes on this machine instead of
 //! containers. `--on compose` breaks no network, disk or clock, but replaces all
 //! containers, and checks that datasets are still there. `--seed N` repeats the random
 //! choices of a run. If `VIVAT_RELEASED` names the binary of a former release, the cluster
-//! starts with that, and the first fault is its upgrade.
+//! starts with that, and the first fault is its upgrade. `--partial A,B` puts these partial
+//! faults in the place of the first kills of the leader, and leaves out the other partial ones.
+//! `VIVAT_HEALTH_SPEED` shortens the times of health: by default to a tenth, and with `--mixed`
+//! not at all.
 //!
 //! Jobs run and clients write all the time. The run fails if
 //!
 //! - a fault did not take effect,
 //! - a job fails, or its output differs from the expected one, even with random keys,
+//! - a job cannot end while a worker is half broken, or `node list` does not name that worker,
 //! - a worker that had notice took something with it that was needed,
 //! - the history of the clients' calls is not linearizable,
 //! - a worker was declared lost because of a master's fault, or
@@ -36,17 +41,22 @@ mod faults;
 mod harness;
 mod home;
 mod jobs;
+mod lanes;
 mod loads;
+mod mixed;
 mod options;
+mod partial;
 mod place;
 #[path = "../deploy/project.rs"]
 mod project;
 mod random_keys;
 mod stalls;
+mod store;
 mod team;
 
 use std::time::{Duration, Instant};
 
+use vivat_shared::health::SPEED_SET_BY_TESTS;
 use vivat_testkit::dice::Dice;
 
 use clients::Clients;
@@ -54,6 +64,7 @@ use faults::{Deck, Fault, Round};
 use home::Home;
 use jobs::Jobs;
 use options::{On, Options};
+use partial::Partial;
 use place::{Compose, Containers, Place, Processes};
 use stalls::Stalls;
 
@@ -63,8 +74,9 @@ fn main() {
     };
     println!("chaos: seed {}, {options}", options.seed);
     let _told = Told(&options);
+    let health_speed = options.health_speed();
     match options.on {
-        On::Containers => match Containers::start(options.seed) {
+        On::Containers => match Containers::start(options.seed, health_speed) {
             Ok(place) => run(&options, place),
             Err(reason) => vivat_testkit::skip(format!("chaos on containers: {reason}")),
         },
@@ -72,7 +84,7 @@ fn main() {
             Ok(place) => run(&options, place),
             Err(reason) => vivat_testkit::skip(format!("chaos with compose: {reason}")),
         },
-        On::Processes => run(&options, Processes::start()),
+        On::Processes => run(&options, Processes::start(health_speed)),
     }
 }
 
@@ -83,7 +95,9 @@ impl Drop for Told<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!(
-                "chaos failed; to repeat it, run: cargo test --test chaos -- {}",
+                "chaos failed; to repeat it, run: {SPEED_SET_BY_TESTS}={} \
+                 cargo test --test chaos -- {}",
+                self.0.health_speed(),
                 self.0
             );
         }
@@ -91,20 +105,27 @@ impl Drop for Told<'_> {
 }
 
 fn run(options: &Options, mut place: impl Place) {
-    let home = Home::new(place.addresses(), place.admin(), place.shared_folder());
+    let home = Home::new(&place, options.health_speed());
     home.await_steady(WORKERS);
     home.put_inputs();
     random_keys::put(&home);
     team::write_files(&home);
+    if let Some(jobs) = options.mixed {
+        return mixed::run(&mut place, &home, jobs, Dice::new(options.seed));
+    }
     let mut stalls = Stalls::start(&home);
-    let mut deck = Deck::new(Dice::new(options.seed), options.only);
+    let mut deck = Deck::new(Dice::new(options.seed), options.only, &options.partial);
     let began = Instant::now();
     let mut rounds = 0;
+    let goes_on = |rounds, deck: &Deck| {
+        let lacks_faults = !options.is_part() && !deck.has_dealt_all();
+        lacks_faults || options.goes_on(began.elapsed(), rounds, &home)
+    };
     for chapter in 0_u64.. {
         let jobs = Jobs::start(&home, chapter, team::Typed::all(place.has_tools()));
         let clients = Clients::start(&home, chapter, options.seed);
         let chapter_began = Instant::now();
-        while options.goes_on(began.elapsed(), rounds, &home) && chapter_began.elapsed() < CHAPTER {
+        while goes_on(rounds, &deck) && chapter_began.elapsed() < CHAPTER {
             assert!(!jobs.has_failed(), "a job has failed; see above");
             let (fault, dice) = deck.deal();
             if let Some(reason) = fault.lacks().or_else(|| place.cannot(fault)) {
@@ -125,16 +146,13 @@ fn run(options: &Options, mut place: impl Place) {
         jobs.finish(&home);
         home.assert_whole();
         remake(&mut place, &home, chapter);
-        if !options.goes_on(began.elapsed(), rounds, &home) {
+        if !goes_on(rounds, &deck) {
             break;
         }
     }
     stalls.finish();
     println!("chaos: {rounds} faults: {deck}");
     stalls.print();
-    let missing = deck.missing();
-    let is_whole = options.is_part() || missing.is_empty();
-    assert!(is_whole, "these faults never occurred: {missing:?}");
 }
 
 /// Replaces all nodes, if the place can do that. Checks that the new ones have the datasets and
@@ -200,6 +218,9 @@ impl Fault {
         if self == Self::LoseReplies && !cfg!(debug_assertions) {
             return Some("only a debug build drops replies".to_owned());
         }
+        if self == Self::Partial(Partial::WakeLate) && !cfg!(debug_assertions) {
+            return Some("only a debug build has failpoints".to_owned());
+        }
         (self == Self::Upgrade && former_binary().is_none())
             .then(|| "VIVAT_RELEASED names no binary of a former release".to_owned())
     }
@@ -226,7 +247,8 @@ impl Fault {
             | Self::FillDisk
             | Self::KillQueryProcesses
             | Self::LoseReplies
-            | Self::TurnClock => false,
+            | Self::TurnClock
+            | Self::Partial(_) => false,
         }
     }
 }

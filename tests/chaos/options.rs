@@ -4,14 +4,27 @@ use std::fmt;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use vivat_shared::health::SPEED_SET_BY_TESTS;
+
 use crate::faults::Fault;
 use crate::home::Home;
 
-/// Default duration, which is enough for every fault to occur once.
+/// Default duration. A run goes on after it until every fault has occurred.
 const SHORT: Duration = Duration::from_secs(400);
+/// Shortens the times of health, except with `--mixed`, which measures them.
+const HEALTH_SPEED: u32 = 10;
 /// Options that start a run. Without any of them there is no run, because it would take
 /// minutes in every `cargo test`.
-const OWN: [&str; 6] = ["--on", "--seed", "--times", "--jobs", "--only", "--hours"];
+const OWN: [&str; 8] = [
+    "--on",
+    "--seed",
+    "--times",
+    "--jobs",
+    "--only",
+    "--hours",
+    "--partial",
+    "--mixed",
+];
 const SECONDS_PER_HOUR: f64 = 3600.0;
 
 /// Where the cluster runs.
@@ -26,11 +39,15 @@ pub enum On {
 }
 
 /// The options of a run.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct Options {
     pub on: On,
     pub seed: u64,
     pub only: Option<Fault>,
+    /// The faults that replace the first kills of the leader.
+    pub partial: Vec<Fault>,
+    /// The jobs of a [mixed run](crate::mixed).
+    pub mixed: Option<u32>,
     duration: Duration,
     times: Option<u32>,
     jobs: Option<u32>,
@@ -44,6 +61,8 @@ impl Options {
             on: On::Containers,
             seed: 1,
             only: None,
+            partial: Vec::new(),
+            mixed: None,
             duration: SHORT,
             times: None,
             jobs: None,
@@ -65,6 +84,8 @@ impl Options {
                 "--times" => options.times = Some(number(&value())),
                 "--jobs" => options.jobs = Some(number(&value())),
                 "--only" => options.only = Some(fault(&value())),
+                "--partial" => options.partial = value().split(',').map(fault).collect(),
+                "--mixed" => (options.mixed, options.on) = (Some(number(&value())), On::Processes),
                 "--hours" => {
                     let hours: f64 = number(&value());
                     options.duration = Duration::from_secs_f64(hours * SECONDS_PER_HOUR);
@@ -86,6 +107,16 @@ impl Options {
             return None;
         }
         Some(options)
+    }
+
+    /// Returns the divisor of all times of health. Only a debug build has one.
+    pub fn health_speed(&self) -> u32 {
+        match std::env::var(SPEED_SET_BY_TESTS) {
+            _ if !cfg!(debug_assertions) => 1,
+            Ok(speed) => number::<std::num::NonZeroU32>(&speed).get(),
+            Err(_) if self.mixed.is_some() => 1,
+            Err(_) => HEALTH_SPEED,
+        }
     }
 
     /// Returns true if the user asked for one fault or for a number of faults, so that the others
@@ -114,12 +145,11 @@ fn place(text: &str) -> On {
 }
 
 fn fault(text: &str) -> Fault {
-    let found = Fault::ALL
-        .into_iter()
-        .find(|fault| fault.to_string() == text);
+    let all = Fault::all();
+    let found = all.iter().copied().find(|fault| fault.to_string() == text);
     found.unwrap_or_else(|| {
-        let all = Fault::ALL.map(|fault| fault.to_string());
-        panic!("--only {text}: must be one of {}", all.join(", "))
+        let names: Vec<String> = all.iter().map(Fault::to_string).collect();
+        panic!("`{text}` is no fault; there are {}", names.join(", "))
     })
 }
 
@@ -136,7 +166,14 @@ impl fmt::Display for Options {
             On::Compose => "compose",
             On::Processes => "processes",
         };
+        if let Some(jobs) = self.mixed {
+            return write!(f, "--mixed {jobs} --on {on} --seed {}", self.seed);
+        }
         write!(f, "--on {on} --seed {}", self.seed)?;
+        if !self.partial.is_empty() {
+            let names: Vec<String> = self.partial.iter().map(Fault::to_string).collect();
+            write!(f, " --partial {}", names.join(","))?;
+        }
         if let Some(only) = self.only {
             write!(f, " --only {only}")?;
         }

@@ -35,7 +35,7 @@ static PACKAGES: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
     Path::new(&package).parent().map(Path::to_owned)
 });
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Typed {
     Program,
     Query,
@@ -57,6 +57,9 @@ impl Typed {
 
     /// Runs the job, and checks its answer.
     pub fn run(self, home: &Home) {
+        // A command that has begun is never repeated, so it may have to wait until a fault ends.
+        let is_repeatable = matches!(self, Self::Program | Self::Query);
+        let _running = is_repeatable.then(|| home.tally.begin_job());
         let vivat = |line: &str, last: &str| {
             let mut command = command(&home.path(""));
             command.args(line.split(' ')).arg(last);
@@ -74,18 +77,19 @@ impl Typed {
                 assert_eq!(vivat("sql --split-size 16KiB", &query), sums());
             }
             Self::Each => {
+                let copies = format!("copies-{}", home.lane);
                 vivat(
-                    &format!("each {FOLDER} --output copies --stdout {{name}} -- cat"),
+                    &format!("each {FOLDER} --output {copies} --stdout {{name}} -- cat"),
                     "{}",
                 );
                 for file in 0..FILES {
-                    let copy = fs::read_to_string(home.path(&format!("copies/{file}.csv")));
+                    let copy = fs::read_to_string(home.path(&format!("{copies}/{file}.csv")));
                     assert!(
                         copy.is_ok_and(|copy| copy == rows(file)),
                         "copy {file} is wrong"
                     );
                 }
-                fs::remove_dir_all(home.path("copies")).expect("the test owns it");
+                fs::remove_dir_all(home.path(&copies)).expect("the test owns it");
             }
             Self::Python => {
                 let squares: u64 = (0..200).map(|number| number * number).sum();

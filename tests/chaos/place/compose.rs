@@ -110,6 +110,7 @@ impl Place for Compose {
             | Fault::Upgrade
             | Fault::FillDisk
             | Fault::TurnClock => Some("only `--on containers` can do it".to_owned()),
+            Fault::Partial(_) => Some("only `--on processes` has all partial faults".to_owned()),
         }
     }
 

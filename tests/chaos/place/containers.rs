@@ -14,6 +14,8 @@ use jiff::Timestamp;
 use tempfile::TempDir;
 use vivat_identity::Keyring;
 use vivat_identity::files::{self, AUTHORITY_FILE, IDENTITY_FILE};
+use vivat_shared::health::SPEED_SET_BY_TESTS;
+use vivat_testkit::failpoints::{self, Orders};
 use vivat_testkit::small_disk::SmallDisk;
 
 use super::docker::{clock_library, docker, inside, missing, run, stop};
@@ -36,6 +38,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// libfaketime reads the file with the clock's offset once a second.
 const CLOCK_READ_WITHIN: Duration = Duration::from_secs(2);
 const SLOW_RATE: &str = "2mbit";
+/// The file on a worker's disk with the orders for its failpoints.
+const ORDERS: &str = "failpoints";
 
 /// A cluster in containers.
 pub struct Containers {
@@ -43,6 +47,7 @@ pub struct Containers {
     prefix: String,
     /// The first three numbers of all addresses.
     subnet: String,
+    health_speed: u32,
     lost: Vec<(Node, Node)>,
     slowed: Vec<Node>,
     disk: SmallDisk,
@@ -53,7 +58,7 @@ pub struct Containers {
 impl Containers {
     /// Builds images with the binary under test and starts the cluster. Returns the
     /// reason if this is not possible here.
-    pub fn start(seed: u64) -> Result<Self, String> {
+    pub fn start(seed: u64, health_speed: u32) -> Result<Self, String> {
         if let Some(reason) = missing() {
             return Err(reason);
         }
@@ -71,6 +76,7 @@ impl Containers {
         let place = Self {
             subnet: make_network(&prefix, seed).expect("Docker has a free subnet"),
             prefix,
+            health_speed,
             lost: Vec::new(),
             slowed: Vec::new(),
             disk,
@@ -144,6 +150,7 @@ impl Containers {
         let mut set = |name: &str, value: &str| {
             args.extend(["--env".to_owned(), format!("{name}={value}")]);
         };
+        set(SPEED_SET_BY_TESTS, &self.health_speed.to_string());
         let image = match node {
             Node::Master(seat) => {
                 let peers =
@@ -165,6 +172,7 @@ impl Containers {
                 set("VIVAT_CLUSTER", &self.addresses());
                 set("VIVAT_WORKER_ADVERTISE", &address);
                 set("VIVAT_WORKER_SLOTS", "1");
+                set(failpoints::VARIABLE, &format!("/var/lib/vivat/{ORDERS}"));
                 if let Some(within) = node.leaves_within() {
                     set("VIVAT_WORKER_LEAVE_WITHIN", within);
                 }
@@ -288,8 +296,15 @@ impl Place for Containers {
     }
 
     fn cannot(&self, fault: Fault) -> Option<String> {
+        if matches!(fault, Fault::Partial(partial) if !partial.is_portable()) {
+            return Some("only `--on processes` has all partial faults".to_owned());
+        }
         let clock = fault == Fault::TurnClock && clock_library().is_none();
         clock.then(|| "libfaketime is missing (package faketime)".to_owned())
+    }
+
+    fn worker_orders(&self, worker: usize) -> Orders {
+        Orders::at(&self.disk_of(Node::Worker(worker)).join(ORDERS))
     }
 
     fn pid(&mut self, node: Node) -> u32 {

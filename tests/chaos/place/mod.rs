@@ -13,9 +13,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use vivat_identity::Keyring;
+use vivat_testkit::failpoints::Orders;
 
 use crate::Node;
 use crate::faults::Fault;
+use crate::partial::{Damage, Partial};
 
 /// Time limit for a node to stop. A master needs up to ten seconds, a worker until it
 /// has handed back its attempts, or for its `--leave-within`.
@@ -36,6 +38,11 @@ pub trait Place {
 
     /// Returns a folder that this process and all workers have under the same path.
     fn shared_folder(&self) -> Option<PathBuf> {
+        None
+    }
+
+    /// Returns the port at which this process reaches the workers' object store.
+    fn store_port(&self) -> Option<u16> {
         None
     }
 
@@ -89,6 +96,16 @@ pub trait Place {
 
     /// Sets a master's wall clock forward by this many minutes.
     fn turn_clock(&mut self, seat: usize, minutes: u64);
+
+    /// Returns the orders for a worker's failpoints.
+    fn worker_orders(&self, _worker: usize) -> Orders {
+        unreachable!("refused by `cannot`");
+    }
+
+    /// Begins a partial fault that is not [portable](Partial::is_portable).
+    fn damage(&mut self, _fault: Partial, _worker: usize) -> Box<dyn Damage> {
+        unreachable!("refused by `cannot`");
+    }
 
     /// Removes all nodes and makes them again on their old disks, while nothing runs. Returns
     /// false if nodes are not made anew here.

@@ -1,16 +1,23 @@
 //! Runs the cluster as plain processes on the loopback interface, with a proxy in every
-//! link.
+//! link. Where the machine allows it, each worker has its own mounts and its own disk.
 
 use std::num::NonZeroU64;
+use std::path::Path;
 use std::time::Duration;
 
 use vivat_identity::Keyring;
+use vivat_shared::health::SPEED_SET_BY_TESTS;
+use vivat_testkit::failpoints::Orders;
+use vivat_testkit::mounts::{BrokenMount, LoopDisk, own_mounts};
 use vivat_testkit::proxy::{Direction, Rule};
 
 use super::{Place, STOPS_WITHIN, WORKERS_LOSE_PERCENT};
 use crate::faults::Fault;
 use crate::harness::network::{Fault as Broken, Link, way};
 use crate::harness::{Cluster, Extras, Process, Setup, Shape};
+use crate::loads::RAW;
+use crate::partial::{Damage, Partial};
+use crate::store::Store;
 use crate::{MASTERS, Node, WORKERS, nodes};
 
 const SLOW_BYTES_PER_SECOND: u64 = 250_000;
@@ -21,16 +28,28 @@ pub struct Processes {
     broken: Vec<Broken>,
     /// The only folder that the workers open.
     lake: tempfile::TempDir,
+    /// Why the workers have no mounts of their own, if they have none.
+    shared_mounts: Option<String>,
+    /// The disk of each worker, or why they have none.
+    disks: Result<Vec<LoopDisk>, String>,
+    store: Option<Store>,
 }
 
 impl Processes {
     /// Starts the cluster.
-    pub fn start() -> Self {
+    pub fn start(health_speed: u32) -> Self {
         let own_args = |number| {
             let within = Node::Worker(number).leaves_within();
             Vec::from_iter(within.map(|within| format!("--leave-within={within}")))
         };
         let lake = tempfile::tempdir().expect("a temporary directory");
+        let (unshare, store) = (own_mounts(), Store::start());
+        let launcher = |number| {
+            let mut words = unshare.clone().unwrap_or_default();
+            words.extend(store.iter().flat_map(|store| store.launcher(number)));
+            words
+        };
+        let disks: Result<Vec<_>, _> = (0..WORKERS).map(|_| LoopDisk::mount()).collect();
         let cluster = Cluster::start_as(&Setup {
             shape: Shape {
                 masters: MASTERS,
@@ -40,8 +59,13 @@ impl Processes {
             extras: Extras {
                 own_worker_args: (0..WORKERS).map(own_args).collect(),
                 worker_args: vec![format!("--files={}", lake.path().display())],
+                worker_launchers: (0..WORKERS).map(launcher).collect(),
+                worker_disks: disks.iter().flatten().map(LoopDisk::path).collect(),
                 worker_path: Some("/usr/bin:/bin".to_owned()),
-                settings: vec![(crate::home::LOST_REPLIES, WORKERS_LOSE_PERCENT)],
+                settings: vec![
+                    (crate::home::LOST_REPLIES, WORKERS_LOSE_PERCENT),
+                    (SPEED_SET_BY_TESTS, health_speed),
+                ],
                 binary: crate::former_binary(),
                 ..Extras::default()
             },
@@ -52,6 +76,28 @@ impl Processes {
             cluster,
             broken: Vec::new(),
             lake,
+            shared_mounts: unshare.err(),
+            disks,
+            store,
+        }
+    }
+
+    /// Returns why a partial fault is not possible on this machine.
+    fn cannot_damage(&self, fault: Partial) -> Option<String> {
+        match fault {
+            Partial::StopQueryProcesses | Partial::CutOffWorker | Partial::WakeLate => None,
+            Partial::FreezeDisk => self.disks.as_ref().err().cloned(),
+            Partial::LoseMount | Partial::EmptyMount => self.shared_mounts.clone(),
+            Partial::HangMount if !rustix::process::geteuid().is_root() => {
+                Some("a mount that hangs needs root".to_owned())
+            }
+            Partial::HangMount if !Path::new("/dev/fuse").exists() => {
+                Some("there is no /dev/fuse".to_owned())
+            }
+            Partial::HangMount => self.shared_mounts.clone(),
+            Partial::StaleKey | Partial::BusyStore => {
+                self.store.is_none().then(|| "there is no moto".to_owned())
+            }
         }
     }
 
@@ -106,8 +152,13 @@ impl Place for Processes {
         Some(self.lake.path().to_owned())
     }
 
+    fn store_port(&self) -> Option<u16> {
+        self.store.as_ref().map(Store::port)
+    }
+
     fn cannot(&self, fault: Fault) -> Option<String> {
         match fault {
+            Fault::Partial(partial) => self.cannot_damage(partial),
             Fault::FillDisk | Fault::TurnClock => {
                 Some("only containers have their own disks and clocks".to_owned())
             }
@@ -215,6 +266,34 @@ impl Place for Processes {
             Link::Client { .. } | Link::Hint { .. } | Link::Segments { .. } => false,
         });
         self.cluster.network().heal(&links);
+    }
+
+    fn worker_orders(&self, worker: usize) -> Orders {
+        self.cluster.worker_orders(worker)
+    }
+
+    fn damage(&mut self, fault: Partial, worker: usize) -> Box<dyn Damage> {
+        let pids: Vec<u32> = (0..WORKERS)
+            .map(|number| self.pid(Node::Worker(number)))
+            .collect();
+        let (lake, pid) = (self.lake.path(), pids[worker]);
+        let store = || self.store.as_ref().expect("refused by `cannot`");
+        let change = match fault {
+            Partial::CutOffWorker => {
+                return Box::new(self.cluster.network().cut_off(worker, &pids));
+            }
+            Partial::StaleKey => return Box::new(store().refuse_key(worker)),
+            Partial::BusyStore => return Box::new(store().refuse_all()),
+            Partial::FreezeDisk => {
+                let disks = self.disks.as_ref().expect("refused by `cannot`");
+                disks[worker].freeze()
+            }
+            Partial::LoseMount => BrokenMount::Missing.put_over(lake, pid),
+            Partial::EmptyMount => BrokenMount::Empty.put_over(&lake.join(RAW), pid),
+            Partial::HangMount => BrokenMount::Hung.put_over(lake, pid),
+            Partial::StopQueryProcesses | Partial::WakeLate => unreachable!("it is portable"),
+        };
+        Box::new(change.unwrap_or_else(|reason| panic!("{fault}: {reason}")))
     }
 
     fn fill_disk(&mut self) {

@@ -43,7 +43,7 @@ pub use held_tasks::HeldTasks;
 pub use identities::{CONFIG_HOME, Identities};
 pub use job::{Job, assert_same_as_oracle, output_bytes};
 pub use process::Process;
-pub use query_processes::QueryProcesses;
+pub use query_processes::{QueryProcesses, StoppedQueries};
 pub use setup::{Extras, Setup};
 pub use terminal::Terminal;
 pub use ui::Ui;
@@ -382,6 +382,7 @@ impl Cluster {
             let open = std::fs::Permissions::from_mode(0o777);
             std::fs::set_permissions(dir.path(), open).expect("the test owns it");
         }
+        setup.link_worker_disks(dir.path());
         let plan = setup.plan()?;
         let masters = plan.masters.into_iter().enumerate();
         let masters = masters
@@ -552,10 +553,7 @@ fn prepared(
     args: &[String],
     variables: impl IntoIterator<Item = (&'static str, String)>,
 ) -> Command {
-    let mut command = match &setup.extras.binary {
-        Some(binary) => command_of(binary, dir),
-        None => command(dir),
-    };
+    let mut command = setup.command(dir, name);
     command.env(VARIABLE, dir.join(orders_name(name)));
     command.envs(variables);
     let settings = setup.extras.settings.iter();

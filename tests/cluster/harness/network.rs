@@ -18,7 +18,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Runtime;
-use vivat_testkit::proxy::{Direction, Evidence, Proxy, Rule};
+use vivat_testkit::proxy::{Barrier, Direction, Evidence, Proxy, Rule};
 
 /// The address that proxied processes advertise; all of 127/8 is loopback.
 pub const HOST: &str = "127.0.0.2";
@@ -82,6 +82,16 @@ pub struct Network {
 /// Rules in force, and evidence of what they did.
 pub struct Fault {
     parts: Vec<(Link, Direction, Evidence)>,
+}
+
+/// Keeps a worker and all other workers apart, until it is dropped.
+pub struct CutOff(Vec<Barrier>);
+
+impl CutOff {
+    /// Returns true if it has held a connection.
+    pub fn has_struck(&self) -> bool {
+        self.0.iter().any(|barrier| barrier.held_connections() > 0)
+    }
 }
 
 impl Network {
@@ -183,6 +193,18 @@ impl Network {
         Fault {
             parts: vec![(link, Direction::ToCaller, evidence)],
         }
+    }
+
+    /// Cuts a worker off from the other workers, in both directions. Masters and clients still
+    /// reach all of them. `pids` has the process of each worker.
+    pub fn cut_off(&self, lonely: usize, pids: &[u32]) -> CutOff {
+        let mut others = pids.to_vec();
+        let own = [others.remove(lonely)];
+        let barriers = (0..pids.len()).map(|worker| {
+            let callers: &[u32] = if worker == lonely { &others } else { &own };
+            self.proxy(Link::Segments { worker }).bar(callers)
+        });
+        CutOff(barriers.collect())
     }
 
     /// Removes the rules from these links, so that everything passes.

@@ -1,8 +1,16 @@
 //! Finds the query processes of a worker, and sends them signals.
 
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+
+/// How soon [`StoppedQueries`] finds a new process.
+const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The children of one worker that run queries.
 #[derive(Debug)]
@@ -50,6 +58,48 @@ impl QueryProcesses {
     pub fn signal(&self, signal: Signal) {
         for pid in &self.0 {
             kill_process(*pid, signal).ok();
+        }
+    }
+}
+
+/// Stops all query processes of a worker, also those that it starts later, until it is dropped.
+pub struct StoppedQueries {
+    has_struck: Arc<AtomicBool>,
+    end: mpsc::Sender<()>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl StoppedQueries {
+    pub fn start(worker: u32) -> Self {
+        let (end, ended) = mpsc::channel();
+        let has_struck = Arc::new(AtomicBool::new(false));
+        let struck = Arc::clone(&has_struck);
+        let thread = thread::spawn(move || {
+            while ended.recv_timeout(LOOK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                let processes = QueryProcesses::find(worker);
+                processes.pause();
+                struck.fetch_or(processes.exist(), Ordering::SeqCst);
+            }
+            QueryProcesses::find(worker).signal(Signal::CONT);
+        });
+        Self {
+            has_struck,
+            end,
+            thread: Some(thread),
+        }
+    }
+
+    /// Returns true if it has stopped a process.
+    pub fn has_struck(&self) -> bool {
+        self.has_struck.load(Ordering::SeqCst)
+    }
+}
+
+impl Drop for StoppedQueries {
+    fn drop(&mut self) {
+        self.end.send(()).ok();
+        if let Some(thread) = self.thread.take() {
+            thread.join().ok();
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The addresses and command lines that a cluster is started with.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use vivat_identity::Keyring;
@@ -8,7 +9,7 @@ use vivat_identity::files::AUTHORITY_FILE;
 use vivat_testkit::ports::{free_port, is_free};
 
 use super::network::{HOST, MasterAddresses, Network};
-use super::{Shape, free_address, master_name, web, worker_name};
+use super::{Shape, command_of, free_address, master_name, web, worker_name};
 
 const TRIES_MAX: u32 = 100;
 
@@ -21,6 +22,11 @@ pub struct Extras {
     pub worker_args: Vec<String>,
     /// For each of the first workers, more arguments.
     pub own_worker_args: Vec<Vec<String>>,
+    /// For each of the first workers, the words of a program that replaces itself with the worker,
+    /// like `env NAME=VALUE` or `unshare --mount`.
+    pub worker_launchers: Vec<Vec<String>>,
+    /// For each of the first workers, the disk that its directory is on.
+    pub worker_disks: Vec<PathBuf>,
     /// The workers' log filter, as in `VIVAT_LOG`.
     pub worker_log: Option<String>,
     /// The workers' `PATH`; by default that of this process.
@@ -168,6 +174,30 @@ impl Setup {
         ]);
         args.extend(self.extras.worker_args.iter().cloned());
         args
+    }
+
+    /// Returns the command that starts the process with this name, without its arguments.
+    pub(super) fn command(&self, dir: &Path, name: &str) -> Command {
+        let tested = Path::new(env!("CARGO_BIN_EXE_vivat"));
+        let binary = self.extras.binary.as_deref().unwrap_or(tested);
+        let mut launchers = self.extras.worker_launchers.iter().enumerate();
+        let launcher = launchers.find(|(index, _)| worker_name(*index) == name);
+        let Some((program, args)) = launcher.and_then(|(_, words)| words.split_first()) else {
+            return command_of(binary, dir);
+        };
+        let mut command = command_of(Path::new(program), dir);
+        command.args(args).arg(binary);
+        command
+    }
+
+    /// Makes the directories of workers that have their own disks, and links to them in `dir`.
+    pub(super) fn link_worker_disks(&self, dir: &Path) {
+        for (index, disk) in self.extras.worker_disks.iter().enumerate() {
+            let real = disk.join(dir.file_name().expect("it has a name"));
+            std::fs::create_dir(&real).expect("the test owns the disk");
+            let link = dir.join(worker_name(index));
+            std::os::unix::fs::symlink(real, link).expect("the test owns it");
+        }
     }
 
     pub(super) fn seat(&self) -> MasterAddresses {

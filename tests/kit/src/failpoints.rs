@@ -6,7 +6,8 @@
 //! format.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// The environment variable that tells the process where the file of orders is.
@@ -52,6 +53,31 @@ impl Orders {
         // If there is no file, there are no orders yet.
         let orders = fs::read_to_string(&self.file).unwrap_or_default();
         self.write(&format!("{orders}{}\n", once(point, action)));
+    }
+
+    /// Replaces all orders, and blocks each thread that reaches the point, until the result is
+    /// dropped.
+    ///
+    /// The order `wait` polls, which a worker takes for progress. Here the thread sleeps in the
+    /// kernel: it waits for the lock on the list of orders that were carried out.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the files cannot be written.
+    #[must_use]
+    pub fn hang_at(&self, point: &str) -> Hang {
+        self.clear();
+        let struck = File::create(self.beside("struck")).expect("the test owns it");
+        // The process may run as another user.
+        struck
+            .set_permissions(Permissions::from_mode(0o666))
+            .and_then(|()| struck.lock())
+            .expect("the test owns it");
+        self.give(&[format!("{point} sleep=0")]);
+        Hang {
+            orders: self.clone(),
+            struck,
+        }
     }
 
     fn write(&self, text: &str) {
@@ -109,6 +135,32 @@ impl Orders {
         name.push(".");
         name.push(ending);
         PathBuf::from(name)
+    }
+}
+
+/// See [`Orders::hang_at`].
+#[derive(Debug)]
+pub struct Hang {
+    orders: Orders,
+    struck: File,
+}
+
+impl Hang {
+    /// Returns true if a thread hangs at the point. Only Linux tells that.
+    #[must_use]
+    pub fn has_struck(&self) -> bool {
+        let inode = format!(":{} ", self.struck.metadata().map_or(0, |file| file.ino()));
+        let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
+        // An arrow marks a process that waits.
+        let mut waiting = locks.lines().filter(|line| line.contains("->"));
+        waiting.any(|line| line.contains(&inode))
+    }
+}
+
+impl Drop for Hang {
+    fn drop(&mut self) {
+        fs::remove_file(&self.orders.file).ok();
+        self.struck.unlock().ok();
     }
 }
 

@@ -401,6 +401,25 @@ async fn a_target_that_does_not_listen_resets_its_callers() {
     assert!(is_reset(&mut caller).await);
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_barrier_holds_only_the_connections_of_its_processes_and_loses_nothing() {
+    let rig = Rig::new().await;
+    let mut pair = rig.pair().await;
+    let for_parent = rig.proxy.bar(&[std::os::unix::process::parent_id()]);
+    assert!(pair.is_alive().await);
+    assert_eq!(for_parent.held_connections(), 0);
+    drop(for_parent);
+
+    let barrier = rig.proxy.bar(&[std::process::id()]);
+    pair.caller.write_all(b"x").await.unwrap();
+    assert_eq!(end_of(&mut pair.target).await, None);
+    assert_eq!(barrier.held_connections(), 1);
+    drop(barrier);
+    let late = timeout(DEADLINE, pair.target.read_u8()).await.unwrap();
+    assert_eq!(late.unwrap(), b'x');
+}
+
 #[tokio::test]
 async fn a_dropped_proxy_leaves_no_task_and_no_listener() {
     let before = Handle::current().metrics().num_alive_tasks();

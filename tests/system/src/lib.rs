@@ -5,7 +5,8 @@
 //! clients with the real channel that follows the leader. Each runs on a host of
 //! turmoil, a network simulator. The seed decides how connections break, and disks lose
 //! data that was not synced. At first, faults are injected. Then all faults end, every
-//! job must end, and what clients saw must be linearizable.
+//! job must end, and what clients saw must be linearizable. Some seeds break only one
+//! worker, by halves. There every job must succeed while the fault lasts.
 //!
 //! Each run is a process of its own, so no state of an earlier run is left. `main.rs`
 //! describes how random numbers and clocks are controlled.
@@ -19,6 +20,7 @@ mod jobs;
 mod links;
 mod network;
 mod observer;
+mod partial;
 mod random_keys;
 mod staged;
 mod town;

@@ -155,6 +155,20 @@ impl Observer {
         }
     }
 
+    /// Checks that no job has failed.
+    pub fn judge_no_failure(&self) {
+        let jobs = self.town.jobs();
+        for (_, raft) in self.town.masters() {
+            for (id, submitted) in &jobs {
+                let job = raft.read(|state| view::job(state, JobId(*id), &LivenessView::default()));
+                if let Some(job) = job.filter(|job| job.state == JobState::Failed) {
+                    let detail = format_args!("{} has failed: {:?}", submitted.key, job.failure);
+                    self.town.violate("partial", detail);
+                }
+            }
+        }
+    }
+
     fn judge_jobs(&self, expected: &BTreeMap<String, u64>) {
         let masters = self.town.masters();
         let Some((_, raft)) = masters.first() else {

@@ -16,7 +16,7 @@ use crate::evidence::{Evidence, Fact};
 pub enum Phase {
     /// Faults are injected, and clients make random calls.
     Faults,
-    /// All faults have ended, and clients wait for their jobs to end.
+    /// All faults but a partial one have ended, and clients wait for their jobs to end.
     Healed,
     /// All jobs have ended, and one more is submitted.
     Fresh,

@@ -17,6 +17,7 @@ use crate::hosts::{self, MASTERS, master_name, worker_name};
 use crate::jobs;
 use crate::links::LATENCY_MS;
 use crate::observer::Observer;
+use crate::partial::{self, PartialFaults};
 use crate::town::{Phase, Town};
 use crate::{Run, Violation};
 
@@ -26,6 +27,8 @@ const TICK: Duration = Duration::from_millis(5);
 const LOOK: Duration = Duration::from_millis(100);
 /// Time limit for every job to end after the last fault.
 const ENDS_WITHIN: Duration = Duration::from_secs(120);
+/// Time limit for a worker to get work again, after its cut has ended.
+const RETURNS_WITHIN: Duration = Duration::from_secs(120);
 /// Time limit for every master to catch up.
 const AGREES_WITHIN: Duration = Duration::from_secs(30);
 
@@ -43,7 +46,12 @@ pub fn run(seed: u64, honesty: Honesty) -> std::io::Result<Run> {
     let town = Town::new();
     let expected = jobs::write_inputs(&mut dice)?;
     let mut world = World::new(seed, &mut dice, honesty, town.clone());
-    world.drive(&expected);
+    if PartialFaults::are_in(seed) {
+        world.break_by_halves(PartialFaults::new(seed, dice.split(), town.clone()));
+    } else {
+        world.inject_faults();
+    }
+    world.recover(&expected);
     if let Some(message) = PANIC.lock().unwrap_or_else(PoisonError::into_inner).take() {
         town.violate("panic", message);
     }
@@ -88,7 +96,11 @@ impl World<'_> {
             .enable_random_order()
             .rng_seed(seed)
             .build();
-        let workers = u32::try_from(dice.between(2, 3)).unwrap_or(2);
+        let workers = if PartialFaults::are_in(seed) {
+            partial::WORKERS
+        } else {
+            u32::try_from(dice.between(2, 3)).unwrap_or(2)
+        };
         let clients = dice.between(2, 4);
         let mut disks = Vec::new();
         for seat in 0..MASTERS {
@@ -121,12 +133,44 @@ impl World<'_> {
         }
     }
 
-    fn drive(&mut self, expected: &BTreeMap<String, u64>) {
+    fn inject_faults(&mut self) {
         while self.town.now() < self.faults_until && self.step() {
             self.faults.step(&mut self.sim);
         }
         self.faults.heal(&mut self.sim);
         self.town.enter(Phase::Healed);
+    }
+
+    /// Keeps a worker cut off until the leader has named it and all jobs have ended.
+    fn break_by_halves(&mut self, mut faults: PartialFaults) {
+        while (self.town.now() < self.faults_until || !faults.is_only_cut_off()) && self.step() {
+            faults.step(&mut self.sim);
+        }
+        // The clients now wait for their jobs, although the cut goes on.
+        self.town.enter(Phase::Healed);
+        let deadline = self.town.now() + ENDS_WITHIN;
+        while (!faults.was_named || self.town.waiting_clients() < self.clients) && self.step() {
+            faults.step(&mut self.sim);
+            if self.town.now() > deadline && faults.was_named {
+                self.town.violate("L1", "jobs wait for a cut-off worker");
+            } else if self.town.now() > deadline {
+                self.town.violate("partial", "no worker is named");
+            }
+        }
+        self.observer.judge_no_failure();
+
+        faults.mend(&mut self.sim);
+        let deadline = self.town.now() + RETURNS_WITHIN;
+        while faults.awaits_return && !faults.has_returned && self.step() {
+            faults.step(&mut self.sim);
+            if self.town.now() > deadline {
+                self.town.violate("partial", "the worker does not return");
+            }
+        }
+    }
+
+    /// Waits for the end of all jobs, runs one more, and makes the final checks.
+    fn recover(&mut self, expected: &BTreeMap<String, u64>) {
         let deadline = self.town.now() + ENDS_WITHIN;
         while self.town.waiting_clients() < self.clients {
             if !self.step() {

@@ -13,9 +13,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::barrier::{Barred, Ports, run_unless_barred};
 use super::link::Link;
 use super::rule::{Board, Direction, Rule, Rules};
 
@@ -61,7 +63,7 @@ impl Gate {
     }
 
     /// Runs until the task is aborted, which also closes all connections.
-    pub async fn run(mut self, connections: Arc<AtomicU64>) {
+    pub async fn run(mut self, connections: Arc<AtomicU64>, barred: watch::Receiver<Barred>) {
         let mut links = JoinSet::new();
         loop {
             if self.is_black_hole() {
@@ -78,7 +80,9 @@ impl Gate {
                     let Ok((caller, from)) = accepted else { continue };
                     if !self.plugs.remove(&from) {
                         let number = connections.fetch_add(1, Ordering::Relaxed);
-                        links.spawn(Link::new(self.board.clone(), number).run(caller, self.target));
+                        let link = Link::new(self.board.clone(), number).run(caller, self.target);
+                        let ports = Ports { caller: from.port(), proxy: self.address.port() };
+                        links.spawn(run_unless_barred(link, ports, barred.clone()));
                     }
                 }
                 () = changed(&mut self.to_target, &mut self.to_caller) => {}

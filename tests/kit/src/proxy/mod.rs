@@ -10,6 +10,7 @@
 //!
 //! Dropping the proxy stops all its tasks and closes its connections.
 
+mod barrier;
 mod evidence;
 mod gate;
 mod link;
@@ -22,8 +23,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+pub use barrier::Barrier;
 pub use evidence::{Evidence, NotHappened};
 pub use rule::{Direction, Rule};
 
@@ -34,6 +37,7 @@ use rule::{Behavior, Board};
 pub struct Proxy {
     address: SocketAddr,
     board: Arc<Board>,
+    barred: watch::Sender<barrier::Barred>,
     connections: Arc<AtomicU64>,
     task: JoinHandle<()>,
 }
@@ -51,10 +55,12 @@ impl Proxy {
         let board = Arc::new(Board::new());
         let connections = Arc::new(AtomicU64::new(0));
         let gate = gate::Gate::new(listener, address, target, board.clone());
-        let task = tokio::spawn(gate.run(connections.clone()));
+        let barred = watch::Sender::new(None);
+        let task = tokio::spawn(gate.run(connections.clone(), barred.subscribe()));
         Ok(Self {
             address,
             board,
+            barred,
             connections,
             task,
         })
@@ -96,6 +102,13 @@ impl Proxy {
     pub fn lose_next_response(&self, request_bytes_min: u64) -> Evidence {
         let behavior = Behavior::LoseResponse { request_bytes_min };
         self.board.set(Direction::ToCaller, behavior)
+    }
+
+    /// Holds the open and the new connections of these processes, whatever the rules say. A
+    /// proxy has one barrier at a time. It works only on Linux, and over IPv4.
+    #[must_use]
+    pub fn bar(&self, pids: &[u32]) -> Barrier {
+        Barrier::new(pids, self.barred.clone())
     }
 
     /// Returns how many connections were accepted since the start.
