@@ -35,7 +35,7 @@ pub enum Question {
 }
 
 /// The answer, a sentence: `Ok` for yes, `Err` for no. More lines may follow, with warnings about
-/// other processes.
+/// other processes, or from them.
 pub type Answer = Result<String, String>;
 
 impl Question {

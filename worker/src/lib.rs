@@ -17,6 +17,7 @@ mod datasets;
 mod dir;
 mod fetched;
 pub mod formats;
+mod health;
 mod held;
 mod holders;
 mod hours;
@@ -26,11 +27,13 @@ mod limits;
 mod listen;
 mod load;
 mod metrics;
+mod off_runtime;
 mod outputs;
 mod session;
 mod shared_attempts;
 mod shuffle;
 mod slots;
+mod speed;
 mod start_error;
 mod steps;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
@@ -39,6 +42,7 @@ mod system;
 #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
 #[path = "portable.rs"]
 mod system;
+mod usage;
 mod worker;
 
 pub use self::config::command_memory_bytes;
@@ -48,6 +52,7 @@ pub use config::{
     SLOT_MEMORY_BYTES_DEFAULT, WorkerConfig,
 };
 pub use dir::DirError;
+pub use health::WorkerHealth;
 pub use hours::{Hours, ParseHoursError};
 pub use start_error::StartError;
 pub use worker::{Worker, WorkerHandle};

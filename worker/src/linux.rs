@@ -1,17 +1,29 @@
 //! The worker's Linux-specific system calls. The module `portable` has the same functions for other
 //! systems.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io;
 use std::path::Path;
 
+use rustix::fs::{Mode, OFlags};
 use rustix::system::sysinfo;
 use vivat_proto::v1::MachineLoad;
+
+use crate::usage::{CommandUsage, ThreadUsage};
 
 /// The file in which a container finds its memory limit.
 const CGROUP_MEMORY: &str = "/sys/fs/cgroup/memory.max";
 /// With this niceness a slot gets about a tenth of the time of a normal thread when both want to
 /// run.
 const TASK_NICENESS: i32 = 10;
+/// The names of the kernel's functions in which a thread sleeps between two polls contain these.
+const POLLING_FUNCTIONS: [&str; 4] = ["futex", "poll", "select", "nanosleep"];
+/// A command with more processes is not measured.
+const PROCESSES_MAX: usize = 256;
+
+thread_local! {
+    static THREAD_ID: u32 = rustix::thread::gettid().as_raw_nonzero().get().cast_unsigned();
+}
 
 /// Returns the memory of this machine, or of this container if its limit is lower.
 pub(crate) fn memory_bytes() -> u64 {
@@ -91,9 +103,118 @@ pub(crate) fn yield_to_others() {
     }
 }
 
+/// Creates a file in a directory that has no name there.
+pub(crate) fn create_unnamed(directory: &Path) -> io::Result<File> {
+    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(directory, flags, Mode::RUSR | Mode::WUSR)?.into())
+}
+
+/// Returns the system's number of the calling thread.
+pub(crate) fn thread_id() -> u32 {
+    THREAD_ID.with(|id| *id)
+}
+
+/// Returns the counters of a thread of this process.
+pub(crate) fn own_thread(thread: u32) -> Option<ThreadUsage> {
+    thread_usage(Path::new(&format!("/proc/self/task/{thread}")))
+}
+
+/// Returns the numbers and the counters of all threads of a process.
+pub(crate) fn threads_of(pid: u32) -> Option<Vec<(u32, ThreadUsage)>> {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).ok()?;
+    threads
+        .map(|thread| {
+            let thread = thread.ok()?;
+            let number = thread.file_name().to_str()?.parse().ok()?;
+            Some((number, thread_usage(&thread.path())?))
+        })
+        .collect()
+}
+
+fn thread_usage(directory: &Path) -> Option<ThreadUsage> {
+    let stat = Stat::read(directory)?;
+    let status = fs::read(directory.join("status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let sleeps = status
+        .lines()
+        .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+    Some(ThreadUsage {
+        cpu_ms: stat.own_ms,
+        sleeps: sleeps.trim().parse().ok()?,
+        is_in_io: stat.state == 'D' || (stat.state == 'S' && sleeps_in_io(directory)),
+    })
+}
+
+/// Returns false also if the kernel does not tell where a thread sleeps.
+fn sleeps_in_io(directory: &Path) -> bool {
+    let function = fs::read_to_string(directory.join("wchan")).unwrap_or_default();
+    !matches!(function.trim(), "" | "0")
+        && !POLLING_FUNCTIONS.iter().any(|name| function.contains(name))
+}
+
+/// Measures the processes below a supervisor. Its own time is left out, because it polls them.
+pub(crate) fn command_usage(supervisor: u32) -> Option<CommandUsage> {
+    let (mut usage, mut pids) = (CommandUsage::default(), vec![supervisor]);
+    for _ in 0..PROCESSES_MAX {
+        let Some(pid) = pids.pop() else {
+            return Some(usage);
+        };
+        let directory = format!("/proc/{pid}");
+        let Some(stat) = Stat::read(Path::new(&directory)) else {
+            // Any other process may be hidden from this user.
+            return (pid == supervisor).then_some(usage);
+        };
+        usage.cpu_ms += stat.reaped_ms;
+        if pid != supervisor {
+            usage.cpu_ms += stat.own_ms;
+            usage.live_processes += usize::from(stat.state != 'Z');
+        }
+        let children = fs::read_to_string(format!("{directory}/task/{pid}/children")).ok()?;
+        for child in children.split_whitespace() {
+            pids.push(child.parse().ok()?);
+        }
+    }
+    None
+}
+
+/// Some fields of the file `stat` of a process or a thread.
+struct Stat {
+    state: char,
+    own_ms: u64,
+    /// The processor time of the children that it has waited for.
+    reaped_ms: u64,
+}
+
+impl Stat {
+    fn read(directory: &Path) -> Option<Self> {
+        let stat = fs::read(directory.join("stat")).ok()?;
+        // The name before these fields may contain anything.
+        let fields = str::from_utf8(&stat[memchr::memrchr(b')', &stat)? + 1..]).ok()?;
+        let fields: Vec<&str> = fields.split_whitespace().collect();
+        let ms = |position: usize| {
+            let ticks: u64 = fields.get(position)?.parse().ok()?;
+            Some(ticks * 1_000 / rustix::param::clock_ticks_per_second())
+        };
+        Some(Self {
+            state: fields.first()?.chars().next()?,
+            own_ms: ms(11)? + ms(12)?,
+            reaped_ms: ms(13)? + ms(14)?,
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn thread_that_sleeps_once_more_is_seen_to() {
+        let before = own_thread(thread_id()).unwrap();
+        while own_thread(thread_id()).unwrap().sleeps == before.sleeps {
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+        assert!(!own_thread(thread_id()).unwrap().is_in_io);
+    }
 
     #[test]
     fn lowest_limit_above_a_process_counts_in_both_versions_of_control_groups() {

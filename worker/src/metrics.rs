@@ -21,8 +21,9 @@ use tokio_util::sync::CancellationToken;
 use vivat_ground::{Arriving, Listener};
 use vivat_identity::{Admission, Keyring, Spoken};
 use vivat_shared::ids::WorkerEpoch;
+use vivat_store::Usage;
 
-use crate::blocks::Blocks;
+use crate::health::WorkerHealth;
 use crate::held::Held;
 use crate::session::ShutOut;
 use crate::shared_attempts::SharedAttempts;
@@ -36,7 +37,7 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 pub(crate) struct Facts {
     pub(crate) slots: u32,
     pub(crate) attempts: Arc<SharedAttempts>,
-    pub(crate) blocks: Blocks,
+    pub(crate) health: WorkerHealth,
     pub(crate) registered: watch::Receiver<Option<WorkerEpoch>>,
     /// `None` if connections are not secured.
     pub(crate) keyring: Option<Keyring>,
@@ -78,19 +79,19 @@ pub(crate) async fn serve(facts: Facts, listener: Arriving, stop: CancellationTo
 }
 
 async fn render(State(facts): State<Facts>) -> Response {
+    let usage = facts.health.disk_space().await.blocks;
     let mut body = String::new();
-    match text::encode(&mut body, &registry(&facts)) {
+    match text::encode(&mut body, &registry(&facts, usage)) {
         Ok(()) => ([(header::CONTENT_TYPE, OPENMETRICS)], body).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }
 
 /// Returns all metrics with their current values.
-fn registry(facts: &Facts) -> Registry {
+fn registry(facts: &Facts, usage: Usage) -> Registry {
     let mut registry = Registry::with_prefix("vivat_worker");
     let look = |held: &Held| (held.ids().len(), held.running().len(), held.sums());
     let (held, running, sums) = facts.attempts.read(look);
-    let usage = facts.blocks.usage();
     let is_registered = facts.registered.borrow().is_some();
     let gauges = [
         (

@@ -1,5 +1,11 @@
 //! Fallbacks for the functions of the module `linux` on other systems.
 
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use crate::usage::{CommandUsage, ThreadUsage};
+
 /// The assumed memory of the machine.
 const MEMORY_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 
@@ -27,4 +33,29 @@ pub fn usable_memory_bytes() -> u64 {
 #[must_use]
 pub fn is_memory_limited() -> bool {
     false
+}
+
+/// Returns an error, because a file needs a name here.
+pub(crate) fn create_unnamed(_: &Path) -> io::Result<File> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Returns 0, because threads are not measured here.
+pub(crate) fn thread_id() -> u32 {
+    0
+}
+
+/// Returns nothing, because there is no portable way to find out.
+pub(crate) fn own_thread(_: u32) -> Option<ThreadUsage> {
+    None
+}
+
+/// Returns nothing, because there is no portable way to find out.
+pub(crate) fn threads_of(_: u32) -> Option<Vec<(u32, ThreadUsage)>> {
+    None
+}
+
+/// Returns nothing, because there is no portable way to find out.
+pub(crate) fn command_usage(_: u32) -> Option<CommandUsage> {
+    None
 }

@@ -20,13 +20,14 @@ use crate::attempt::programs::Programs;
 use crate::attempt::{Services, ServicesConfig};
 use crate::blocks::{BlockRuntime, BlockServer, Blocks};
 use crate::config::WorkerConfig;
-use crate::dir::{DirError, WorkerDir};
+use crate::dir::{DirError, DiskChecker, WorkerDir};
+use crate::health::WorkerHealth;
 use crate::held::{Held, Pool};
 use crate::listen::{listen, serve};
 use crate::load::Load;
 use crate::metrics::{self, Facts};
 use crate::outputs::cleanup::delete_leftover_objects;
-use crate::session::{Introduction, Session, ShutOut, leave};
+use crate::session::{Introduction, PeerChecks, Session, ShutOut, leave};
 use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::{SegmentServer, Shuffle};
 use crate::slots::Slots;
@@ -58,6 +59,8 @@ pub struct WorkerHandle {
     attempts: Arc<SharedAttempts>,
     shuffle: Arc<Shuffle>,
     blocks: Blocks,
+    health: WorkerHealth,
+    _disk_checker: Option<DiskChecker>,
     grace: Duration,
     stop: CancellationToken,
     /// Receives the error that ended the session, if there was one.
@@ -127,6 +130,8 @@ impl Worker {
             Load::new(config.load_probability),
         ));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let health = WorkerHealth::new(dir.clone(), blocks.clone(), tasks.clone());
+        let disk_checker = dir.start_disk_check().map_err(StartError::Thread)?;
         let threads = start_slots(&slots, &config.environment, config.pace, &tasks)?;
         let (registered, watched) = watch::channel(None);
         let shut_out = ShutOut::default();
@@ -134,7 +139,7 @@ impl Worker {
             let facts = Facts {
                 slots: config.slots,
                 attempts: attempts.clone(),
-                blocks: blocks.clone(),
+                health: health.clone(),
                 registered: watched.clone(),
                 keyring: transport.keyring().cloned(),
             };
@@ -145,7 +150,7 @@ impl Worker {
         let segments = segments.with_transport(blocks.clone(), transport);
         tasks.spawn(serve(
             segments,
-            BlockServer::new(blocks.clone(), attempts.clone(), transport),
+            BlockServer::new(blocks.clone(), dir.clone(), attempts.clone(), transport),
             incoming,
             shut_out.clone(),
             stop.clone(),
@@ -167,6 +172,8 @@ impl Worker {
             blocks: blocks.clone(),
             shut_out,
             limits,
+            health: health.clone(),
+            peers: PeerChecks::new(transport),
             block_report_interval: config.block_report_interval,
             registered,
         };
@@ -182,6 +189,8 @@ impl Worker {
             attempts,
             shuffle,
             blocks,
+            health,
+            _disk_checker: disk_checker,
             grace: config.shutdown_grace,
             session_error,
             stop,
@@ -210,6 +219,12 @@ impl WorkerHandle {
     #[must_use]
     pub fn blocks(&self) -> &Blocks {
         &self.blocks
+    }
+
+    /// Returns what the worker knows about its health.
+    #[must_use]
+    pub fn health(&self) -> WorkerHealth {
+        self.health.clone()
     }
 
     /// Waits until the worker ends by itself. Returns the error if its directory belongs to another

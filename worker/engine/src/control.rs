@@ -16,7 +16,12 @@ pub struct Progress {
     records: AtomicU64,
     inputs_succeeded: AtomicU64,
     inputs_failed: AtomicU64,
+    /// [`PAST_RECALL`] and [`ABANDONED`]. They are one word, so only one side wins a race.
+    gate: AtomicU64,
 }
+
+const PAST_RECALL: u64 = 1;
+const ABANDONED: u64 = 2;
 
 impl Progress {
     /// Bytes of input done.
@@ -62,6 +67,30 @@ impl Progress {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.records.fetch_add(records, Ordering::Relaxed);
     }
+
+    /// Announces that the attempt is about to do something that must not happen twice. Returns
+    /// false if the attempt was abandoned. Then it must stop, because another one may do the same.
+    #[must_use]
+    pub fn pass_recall(&self) -> bool {
+        self.gate.fetch_or(PAST_RECALL, Ordering::SeqCst) & ABANDONED == 0
+    }
+
+    /// Returns true if the attempt has begun something that must not happen twice.
+    #[must_use]
+    pub fn is_past_recall(&self) -> bool {
+        self.gate.load(Ordering::SeqCst) == PAST_RECALL
+    }
+
+    /// Abandons the attempt, unless it is past recall. Returns true if it is abandoned.
+    pub fn abandon(&self) -> bool {
+        let ordering = Ordering::SeqCst;
+        self.gate.compare_exchange(0, ABANDONED, ordering, ordering) != Err(PAST_RECALL)
+    }
+
+    /// Abandons the attempt, even if it is past recall.
+    pub fn abandon_anyway(&self) {
+        self.gate.fetch_or(ABANDONED, Ordering::SeqCst);
+    }
 }
 
 /// Tells a running task to stop. The task notices after a few thousand records at most.
@@ -93,5 +122,23 @@ impl CancelFlag {
 impl StopSignal for CancelFlag {
     fn is_stopped(&self) -> bool {
         self.is_cancelled()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempt_is_either_abandoned_or_past_recall() {
+        let abandoned = Progress::default();
+        assert!(abandoned.abandon() && !abandoned.pass_recall());
+        assert!(abandoned.abandon() && !abandoned.is_past_recall());
+
+        let past = Progress::default();
+        assert!(past.pass_recall() && !past.abandon());
+        assert!(past.pass_recall() && past.is_past_recall());
+        past.abandon_anyway();
+        assert!(past.abandon() && !past.pass_recall());
     }
 }

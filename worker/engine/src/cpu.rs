@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::activity::{Actor, Context};
+
 thread_local! {
     /// The microseconds that others have used for this thread, or for the one that it works for.
     static DELEGATED_US: RefCell<Arc<AtomicU64>> = RefCell::default();
@@ -34,11 +36,13 @@ pub fn add(time: Duration) {
         DELEGATED_US.try_with(|sum| sum.borrow().fetch_add(micros, Ordering::Relaxed));
 }
 
-/// Wraps the work of a new thread, so that its time counts for the calling thread.
+/// Wraps the work of a new thread, so that its time and its activity count for the calling thread.
 pub fn delegated<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let sum = DELEGATED_US.with_borrow(Arc::clone);
+    let context = Context::current();
     move || {
         DELEGATED_US.set(sum);
+        let _entered = context.map(|context| context.enter(Actor::Helper));
         let result = work();
         add(read(ClockId::ThreadCPUTime));
         result

@@ -11,6 +11,7 @@
 //!
 //! [`Program`]: vivat_mapreduce::Program
 
+pub mod activity;
 mod close;
 mod compression;
 mod concatenate;

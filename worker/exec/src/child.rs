@@ -17,8 +17,10 @@ use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, ioctl_fionbio, read, write};
+use vivat_engine::activity::{self, Recorded};
 use vivat_engine::disk;
 use vivat_mapreduce::{Attempt, CounterSet, ProgramError};
+use vivat_shared::health::Wait;
 
 use super::environment;
 use super::lines::{LINE_BYTES_MAX, LineError, Lines};
@@ -27,7 +29,7 @@ use super::script;
 use super::settings::{Role, Settings, limits};
 use super::stderr::StderrParser;
 use super::supervisor::{FILES_MAX, PROCESSES_MAX};
-use super::supervisors::Supervisor;
+use super::supervisors::{Supervisor, check_may_run};
 use super::system::{self, Lease};
 use super::wire::{self, CommandSpec, Excess, Report, SupervisorRequest};
 use super::workdir::WorkDir;
@@ -76,6 +78,8 @@ pub(super) struct Child<'t> {
     buffer: Vec<u8>,
     moved_at: Instant,
     moves: u64,
+    is_launcher: bool,
+    _watched: Option<Recorded>,
 }
 
 /// A running command that no attempt uses. If this is dropped, the command is killed.
@@ -84,6 +88,7 @@ pub(super) struct Process {
     supervisor: Supervisor,
     pipes: [OwnedFd; 3],
     buffer: Vec<u8>,
+    is_launcher: bool,
 }
 
 impl Process {
@@ -97,8 +102,6 @@ impl Process {
     }
 }
 
-type Words = Result<Vec<Vec<u8>>, ProgramError>;
-
 /// What was done in one turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Turn {
@@ -110,18 +113,15 @@ enum Turn {
 
 impl<'t> Child<'t> {
     pub fn start(start: Start<'_, 't>) -> Result<Self, ProgramError> {
-        Self::spawn(start, words)
+        Self::spawn(start, false)
     }
 
     /// Starts the launcher of `each`, confined as the command would be.
     pub fn start_launcher(start: Start<'_, 't>) -> Result<Self, ProgramError> {
-        Self::spawn(start, |_| Ok(Vec::new()))
+        Self::spawn(start, true)
     }
 
-    fn spawn(
-        start: Start<'_, 't>,
-        words: fn(&Start<'_, '_>) -> Words,
-    ) -> Result<Self, ProgramError> {
+    fn spawn(start: Start<'_, 't>, is_launcher: bool) -> Result<Self, ProgramError> {
         let (settings, role) = (start.settings, start.role);
         let failed = |error: io::Error| {
             let shown = settings.shown(role);
@@ -134,7 +134,7 @@ impl<'t> Child<'t> {
         }
         let sandbox = start.directory.sandbox();
         let request = SupervisorRequest::Supervise(CommandSpec {
-            words: words(&start)?,
+            words: if is_launcher { vec![] } else { words(&start)? },
             environment: environment::with_secrets(start.environment, role, start.attempt.host)?
                 .into_iter()
                 .map(|(name, value)| (name.into_bytes(), value))
@@ -151,8 +151,13 @@ impl<'t> Child<'t> {
             supervisor: Supervisor::take().map_err(failed)?,
             pipes: ours,
             buffer: vec![0; READ_BYTES],
+            is_launcher,
         };
         let child = Self::attach(process, settings, role, start.attempt, start.counters);
+        // A process of `each` does nothing until it is fed, and a setup may be repeated.
+        if !matches!(role, Role::Each | Role::Setup) {
+            check_may_run()?;
+        }
         let lease = sandbox.and_then(|sandbox| sandbox.lease.as_ref());
         let kept = lease.map(Lease::socket);
         let descriptors: Vec<&OwnedFd> = theirs.iter().chain(kept).collect();
@@ -177,6 +182,8 @@ impl<'t> Child<'t> {
             role,
             attempt,
             directory: process.directory,
+            is_launcher: process.is_launcher,
+            _watched: process.supervisor.watch(process.is_launcher),
             supervisor: Some(process.supervisor),
             answer: Vec::new(),
             report: None,
@@ -199,6 +206,7 @@ impl<'t> Child<'t> {
             pipes: [self.input.take()?, self.output.take()?, self.errors.take()?],
             directory: std::mem::take(&mut self.directory),
             buffer: std::mem::take(&mut self.buffer),
+            is_launcher: self.is_launcher,
         })
     }
 
@@ -224,6 +232,7 @@ impl<'t> Child<'t> {
     /// Writes data to the command's input, and reads its output meanwhile. Data that the command
     /// does not want to read is dropped.
     pub fn feed(&mut self, mut data: &[u8], sink: &mut Sink<'_>) -> Result<(), ProgramError> {
+        check_may_run()?;
         self.moved_at = Instant::now();
         while !data.is_empty() && self.input.is_some() {
             if !self.write(&mut data)? {
@@ -307,6 +316,7 @@ impl<'t> Child<'t> {
     fn moved(&mut self) {
         self.moved_at = Instant::now();
         self.moves += 1;
+        activity::advance();
     }
 
     /// Waits until something is ready, and handles it. Returns an error if the attempt must stop,
@@ -368,6 +378,7 @@ impl<'t> Child<'t> {
             Some(_) => TURN,
             None => Timespec::default(),
         };
+        let _waiting = activity::wait(Wait::Command);
         match poll(&mut fds, Some(&timeout)) {
             Ok(_) => {}
             Err(Errno::INTR) => return Ok([false; 3]),
@@ -557,7 +568,7 @@ fn pipes(sandbox: Option<&Sandbox>) -> io::Result<([OwnedFd; 3], [OwnedFd; 3])> 
 }
 
 /// Returns program and arguments.
-pub(super) fn words(start: &Start<'_, '_>) -> Words {
+pub(super) fn words(start: &Start<'_, '_>) -> Result<Vec<Vec<u8>>, ProgramError> {
     let path = start.environment.get("PATH").map(Vec::as_slice);
     let path = String::from_utf8_lossy(path.unwrap_or_default());
     let (settings, role, directory) = (start.settings, start.role, start.directory);

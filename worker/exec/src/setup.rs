@@ -9,8 +9,10 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use ring::digest::{Context, SHA256};
+use vivat_engine::activity;
 use vivat_engine::disk::remove_tree;
 use vivat_mapreduce::{Attempt, CounterSet, ProgramError, SideFiles};
+use vivat_shared::health::Wait;
 
 use super::child::{Child, Start};
 use super::pip::PipSettings;
@@ -154,7 +156,10 @@ fn lock(place: &Path, attempt: Attempt<'_>) -> io::Result<File> {
     while !attempt.stop.is_stopped() && began.elapsed() < WAIT_MAX {
         match file.try_lock() {
             Ok(()) => return Ok(file),
-            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_INTERVAL),
+            Err(TryLockError::WouldBlock) => {
+                let _waiting = activity::wait(Wait::Command);
+                std::thread::sleep(LOCK_INTERVAL);
+            }
             Err(TryLockError::Error(error)) => return Err(error),
         }
     }

@@ -15,6 +15,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use vivat_engine::activity::{self, Actor, Recorded};
+use vivat_mapreduce::ProgramError;
+
 use super::system;
 
 /// How long a supervisor may take to kill the processes that a command left.
@@ -83,6 +86,14 @@ impl Supervisor {
         })
     }
 
+    /// Lets the worker watch its command for the attempt of this thread.
+    pub fn watch(&self, has_launcher: bool) -> Option<Recorded> {
+        activity::watch(Actor::Command {
+            supervisor: self.process.id(),
+            has_launcher,
+        })
+    }
+
     /// Counts the CPU time since the last call for the attempt of this thread.
     pub fn count_cpu(&mut self) {
         let more = system::cpu_time(self.process.id()).saturating_sub(self.counted);
@@ -93,6 +104,15 @@ impl Supervisor {
     /// Keeps one that has said that it waits for another request.
     pub fn keep(self) {
         IDLE.with_borrow_mut(|idle| idle.push(self));
+    }
+}
+
+/// Returns an error if this thread's attempt was abandoned, because another may run its commands.
+pub(super) fn check_may_run() -> Result<(), ProgramError> {
+    if activity::may_run_command() {
+        Ok(())
+    } else {
+        Err(ProgramError::refused("the attempt was abandoned"))
     }
 }
 

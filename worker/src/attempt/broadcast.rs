@@ -117,7 +117,7 @@ fn stored_broadcast(
     for block in gone {
         remove_file(&scratch.join(file_name(block))).map_err(attempt.disk_fault(BROADCAST))?;
     }
-    let mut state = place.state.lock();
+    let mut state = attempt.grant.activity.lock_shared(&place.state);
     if let Some(shared) = state.memory.as_ref().and_then(Weak::upgrade) {
         return Ok(shared);
     }

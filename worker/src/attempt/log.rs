@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::json;
+use vivat_engine::activity;
 use vivat_exec::Mask;
 use vivat_files::rules::Rules;
 use vivat_mapreduce::Host;
@@ -229,6 +230,7 @@ impl Host for KeptLog {
     }
 
     fn log(&self, bytes: &[u8]) {
+        activity::advance();
         self.end.push(bytes);
         let mut state = self.state.lock();
         // Bytes that cannot be written count too: `end` has them.
@@ -245,6 +247,7 @@ impl Host for KeptLog {
 
     fn status(&self, text: &str) {
         tracing::debug!(attempt = %self.attempt, status = text, "an attempt's status");
+        activity::advance();
         self.status.set(text);
     }
 

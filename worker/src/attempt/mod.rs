@@ -24,6 +24,7 @@ use std::sync::Arc;
 use vivat_engine::EngineError;
 use vivat_files::remote::{Stores, Waiting};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::health::Wait;
 use vivat_shared::ids::AttemptId;
 use vivat_shared::job::{JobSpec, StepKind, StepSpec};
 
@@ -80,8 +81,9 @@ impl<'a> Attempt<'a> {
         self.grant.cancel.is_cancelled()
     }
 
-    /// Blocks until a future is done, or until the attempt is told to stop.
+    /// Blocks until a call to the leader is done, or until the attempt is told to stop.
     pub(crate) fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T, Fault> {
+        let _waiting = self.grant.activity.wait(Wait::Leader);
         self.services
             .blocks
             .wait(work, &self.grant.stopped)

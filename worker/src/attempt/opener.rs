@@ -102,7 +102,7 @@ impl Opener {
         loop {
             let listing = self
                 .grant
-                .stalls
+                .leader_waits
                 .watch(self.lists.get(key, needed, display));
             let listed = self.blocks.wait(listing, &self.grant.stopped);
             match listed.ok_or(InputError::Stopped)? {

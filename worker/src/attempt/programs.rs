@@ -79,15 +79,26 @@ impl Programs {
         let program = Arc::new(build(self.catalogue, step, &grant.spec)?);
         let mut built = self.built.lock();
         // The programs of earlier steps may keep processes, with all that these have loaded.
-        built.retain(|known, _| known.0 != key.0 || *known >= key);
+        let mut outdated: Vec<_> = built
+            .extract_if(|known, _| known.0 == key.0 && *known < key)
+            .collect();
         if built.len() >= BUILT_MAX {
-            built.clear();
+            outdated.extend(built.drain());
         }
-        Ok(built.entry(key).or_insert(program).clone())
+        let program = built.entry(key).or_insert(program).clone();
+        // Dropping a program may wait for the disk, and heartbeats take this lock.
+        drop(built);
+        drop(outdated);
+        Ok(program)
     }
 
-    pub(super) fn forget(&self, jobs: &[JobId]) {
-        self.built.lock().retain(|(job, ..), _| !jobs.contains(job));
+    /// Removes and returns the programs of these jobs.
+    pub(super) fn forget(&self, jobs: &[JobId]) -> Vec<Arc<BuiltProgram>> {
+        self.built
+            .lock()
+            .extract_if(|(job, ..), _| jobs.contains(job))
+            .map(|(_, program)| program)
+            .collect()
     }
 }
 

@@ -16,7 +16,7 @@ use vivat_shared::networks::Networks;
 
 use super::broadcast::Broadcasts;
 use super::masks::MaskCache;
-use super::programs::Programs;
+use super::programs::{BuiltProgram, Programs};
 use super::secrets::MissingSecrets;
 use super::side_files::SideFileCache;
 use crate::blocks::Blocks;
@@ -109,13 +109,14 @@ impl Services {
         }
     }
 
-    /// Drops what is cached for jobs that have ended.
-    pub(crate) fn forget_jobs(&self, jobs: &[JobId]) {
-        self.programs.forget(jobs);
+    /// Drops what is cached for jobs that have ended. Returns their programs: dropping those kills
+    /// processes and deletes files, which may take long.
+    pub(crate) fn forget_jobs(&self, jobs: &[JobId]) -> Vec<Arc<BuiltProgram>> {
         self.broadcasts.forget(jobs);
         self.block_lists.forget_ended(jobs);
         self.side_files.forget(jobs);
         self.masks.forget(jobs);
+        self.programs.forget(jobs)
     }
 
     /// Returns the handle that an attempt's thread uses to wait for remote calls.
@@ -123,6 +124,7 @@ impl Services {
         Waiting {
             runtime: self.runtime.clone(),
             stopped: grant.stopped.clone(),
+            requests: grant.requests.clone(),
         }
     }
 
@@ -131,7 +133,7 @@ impl Services {
         Replicator {
             blocks: &self.blocks,
             leader: &self.leader,
-            stalls: &grant.stalls,
+            leader_waits: &grant.leader_waits,
             worker: grant.worker.worker,
         }
     }

@@ -34,7 +34,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
+use vivat_engine::activity;
 use vivat_ground::{Threads, Transport};
+use vivat_shared::health::Wait;
 use vivat_shared::ids::{ClusterId, WorkerId};
 use vivat_store::{Opened, Store, StoreError};
 
@@ -46,7 +48,7 @@ pub(crate) use gather::FailedHolders;
 pub use gather::Traffic;
 pub use input::BlockInput;
 pub use output::{BlockOutput, NextHops, WrittenBlock};
-pub(crate) use server::{BlockServer, ticket_refused};
+pub(crate) use server::{BlockServer, check_disk, ticket_refused};
 
 /// Default limit for blocks, as a percentage of the disk space that is free at the start or already
 /// used by blocks. The rest is for segments, spills and other programs.
@@ -140,6 +142,8 @@ impl Blocks {
     ///
     /// Panics on a thread of the runtime.
     pub fn wait<T>(&self, work: impl Future<Output = T>, stopped: &CancellationToken) -> Option<T> {
+        // If it is this worker's own disk that hangs, the disk check says so.
+        let _waiting = activity::wait(Wait::Worker);
         self.inner.runtime.block_on(async {
             tokio::select! {
                 biased;

@@ -18,6 +18,7 @@ use vivat_store::{BlockWriter, Created, StoreError};
 use super::error::{FailedHop, KeepError};
 use super::hop::{self, Hop};
 use super::{Blocks, Identity};
+use crate::off_runtime::DropOffRuntime;
 
 /// Capacity of a sink's queue, in pieces. The sink itself may hold the same number again.
 const BUFFERED: usize = 4;
@@ -230,10 +231,16 @@ async fn write(
     let block = writer.id();
     loop {
         let mut batch = Vec::with_capacity(BUFFERED);
-        if pieces.recv_many(&mut batch, BUFFERED).await == 0 {
-            return Err(KeepError::Store(StoreError::Broken { block }));
-        }
-        match in_threads(threads, move || append(writer, batch)).await? {
+        let idle = DropOffRuntime::new(writer, threads);
+        pieces.recv_many(&mut batch, BUFFERED).await;
+        let work = move || {
+            let writer = idle.into_inner();
+            if batch.is_empty() {
+                return Err(KeepError::Store(StoreError::Broken { block }));
+            }
+            append(writer, batch)
+        };
+        match in_threads(threads, work).await? {
             Written::Some(more) => writer = more,
             Written::All(summary) => return Ok(summary),
         }

@@ -17,7 +17,7 @@ use vivat_shared::dataset::{Holder, LocatedBlock, REPLICAS_DEFAULT, ReplicatedBl
 use vivat_shared::ids::{BlockId, DatasetId, WorkerId};
 
 use crate::blocks::{BlockOutput, Blocks, NextHops, WrittenBlock};
-use crate::held::Stalls;
+use crate::held::LeaderWaits;
 
 /// How long a new block waits for a leader. After that it is written here first.
 const PLACE_BUDGET: Duration = Duration::from_secs(10);
@@ -31,7 +31,7 @@ const REFUSALS_MAX: usize = 16;
 pub(crate) struct Replicator<'t> {
     pub(crate) blocks: &'t Blocks,
     pub(crate) leader: &'t LeaderClient,
-    pub(crate) stalls: &'t Stalls,
+    pub(crate) leader_waits: &'t LeaderWaits,
     /// This worker, which stores the first copy.
     pub(crate) worker: WorkerId,
 }
@@ -158,7 +158,7 @@ impl Replicator<'_> {
         let call =
             self.leader
                 .ask_within(PLACE_BUDGET, PLACE_TIMEOUT, Data::place_blocks, &request);
-        match self.stalls.watch(call).await {
+        match self.leader_waits.watch(call).await {
             Ok(answer) => Ok(Placement::from_answer(answer)),
             Err(ClientError::NoLeader { .. }) => Ok(Placement::NoAnswer),
             Err(ClientError::Refused(status)) => match (detail_of(&status), status.code()) {

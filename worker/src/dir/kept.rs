@@ -1,5 +1,6 @@
 //! Measures and trims the files that an ended job keeps for a retry.
 
+use std::sync::atomic::Ordering;
 use std::{fs, io};
 
 use vivat_disk::remove_tree;
@@ -9,9 +10,16 @@ use vivat_shared::job::is_url;
 use super::WorkerDir;
 
 impl WorkerDir {
-    /// Returns true if its disk has no room for tasks.
-    pub(crate) fn is_full(&self) -> bool {
-        vivat_engine::disk::is_full(&self.root)
+    /// Asks the disk, and returns true if it has no room for tasks.
+    pub(crate) fn check_full(&self) -> bool {
+        let is_full = vivat_engine::disk::is_full(&self.root);
+        self.was_full.store(is_full, Ordering::Relaxed);
+        is_full
+    }
+
+    /// Returns the last result of [`Self::check_full`]. Never waits for the disk.
+    pub(crate) fn was_full(&self) -> bool {
+        self.was_full.load(Ordering::Relaxed)
     }
 
     /// Returns the bytes of a job's segments. A file that cannot be looked at counts as empty.

@@ -21,12 +21,16 @@
 //! leaves a newer directory as it is.
 
 mod checked;
+mod disk_check;
 mod kept;
 mod running;
 mod versions;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 use std::{fs, io};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -40,6 +44,8 @@ use vivat_shared::job::is_url;
 use vivat_store::is_full;
 
 pub(crate) use checked::{ReadError, decode as decode_note, encode as encode_note};
+use disk_check::DiskCheck;
+pub(crate) use disk_check::DiskChecker;
 pub(crate) use running::{CELL_CONTROL, RunningCells, decode as decode_cells};
 
 /// Why a worker's directory cannot be used.
@@ -132,6 +138,10 @@ pub(crate) struct WorkerDir {
     /// Held while a staging directory is recorded, because slots of one job may do that at the same
     /// moment.
     staging: Mutex<()>,
+    /// The cluster of the last registration, so that nobody need ask the disk for it.
+    adopted: OnceLock<ClusterId>,
+    disk_check: Arc<DiskCheck>,
+    was_full: AtomicBool,
     threads: Threads,
     /// See [`crate::WorkerConfig::temporary`].
     temporary: Option<PathBuf>,
@@ -155,6 +165,9 @@ impl WorkerDir {
             jobs: Mutex::default(),
             made: Mutex::default(),
             staging: Mutex::default(),
+            adopted: OnceLock::new(),
+            disk_check: Arc::default(),
+            was_full: AtomicBool::new(false),
             threads: Threads::Own,
             temporary: temporary.map(Path::to_owned),
             _lock: lock,
@@ -193,6 +206,22 @@ impl WorkerDir {
         self.temporary.is_some()
     }
 
+    /// Starts to check the disk. A simulation has no thread for that, and a cluster inside one
+    /// command has no other worker to turn to.
+    pub(crate) fn start_disk_check(&self) -> io::Result<Option<DiskChecker>> {
+        match self.threads {
+            Threads::Own if !self.is_embedded() => {
+                self.disk_check.start(self.root.clone()).map(Some)
+            }
+            Threads::Own | Threads::Callers => Ok(None),
+        }
+    }
+
+    /// Returns why a small write here does not work. Never waits for the disk.
+    pub(crate) fn disk_problem(&self) -> Option<String> {
+        self.disk_check.problem(Instant::now())
+    }
+
     /// Returns the worker's random id, which stays the same across restarts.
     pub(crate) fn uid(&self) -> &str {
         &self.uid
@@ -208,6 +237,14 @@ impl WorkerDir {
     /// one. Job numbers are unique only within a cluster, so a directory serves one cluster. Only
     /// the worker's owner can decide to delete files that the other cluster may still need.
     pub(crate) fn adopt_cluster(&self, cluster: ClusterId) -> Result<(), DirError> {
+        if self.adopted.get() != Some(&cluster) {
+            self.record_cluster(cluster)?;
+            self.adopted.get_or_init(|| cluster);
+        }
+        Ok(())
+    }
+
+    fn record_cluster(&self, cluster: ClusterId) -> Result<(), DirError> {
         let path = self.root.join("cluster");
         let known = checked::read(&path).map_err(DirError::read(&path))?;
         let text = cluster.to_string();
@@ -359,6 +396,9 @@ impl WorkerDir {
 
     /// Returns the cluster that the files belong to, if it is known yet.
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
+        if let Some(cluster) = self.adopted.get() {
+            return Some(*cluster);
+        }
         let known = checked::read(&self.root.join("cluster")).ok().flatten()?;
         known.parse().ok()
     }

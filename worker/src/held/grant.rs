@@ -8,9 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use vivat_engine::activity::Activity;
 use vivat_engine::{CancelFlag, Progress};
+use vivat_files::remote::Requests;
 use vivat_shared::attempt::Work;
-use vivat_shared::commands::runs_commands;
+use vivat_shared::commands::{has_side_effects, runs_commands};
 use vivat_shared::details::{Detail, Details};
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, ClusterId, DatasetId, TaskKind, WorkerEpoch};
@@ -19,7 +21,7 @@ use vivat_shared::limits::STATUS_BYTES_MAX;
 use vivat_shared::resources::Resources;
 use vivat_shared::run_time::RunReport;
 
-use super::stalls::Stalls;
+use super::leader_waits::LeaderWaits;
 
 /// How many bytes at the end of a running attempt's log are available to readers.
 pub(crate) const LOG_END_BYTES_MAX: usize = 64 * 1024;
@@ -46,7 +48,7 @@ pub(crate) struct Grant {
     pub(crate) short: Option<ShortWork>,
     /// It was started in the spare slot.
     pub(crate) began_in_spare: AtomicBool,
-    /// It has stopped itself, to be granted again when its input or its secret is back.
+    /// It has stopped itself, to be granted again: elsewhere, or when what it needs is back.
     pub(crate) awaits_input: AtomicBool,
     /// The tickets for the datasets that it reads.
     pub(crate) tickets: Arc<Tickets>,
@@ -55,8 +57,11 @@ pub(crate) struct Grant {
     pub(crate) cluster: ClusterId,
     /// The time from its grant to its delivery.
     pub(crate) waited: Duration,
-    pub(crate) stalls: Stalls,
+    pub(crate) leader_waits: LeaderWaits,
+    /// What its requests to stores and web servers have met.
+    pub(crate) requests: Arc<Requests>,
     pub(crate) progress: Arc<Progress>,
+    pub(crate) activity: Arc<Activity>,
     pub(crate) status: Arc<StatusLine>,
     pub(crate) log_end: Arc<LogEnd>,
     /// The objects that its openers have fetched ahead. They go with the last opener.
@@ -80,6 +85,20 @@ impl Grant {
     /// Adds details to the attempt's report.
     pub(crate) fn tell_all(&self, details: &Details) {
         self.report.lock().details.merge(details);
+    }
+
+    /// Adds the stores that have served the attempt to its report.
+    pub(crate) fn tell_answered_stores(&self) {
+        for answered in self.requests.answered() {
+            self.tell(&answered);
+        }
+    }
+
+    /// Returns true if the attempt's commands must not run twice without need.
+    pub(crate) fn has_side_effects(&self) -> bool {
+        let task = self.attempt.task;
+        let step = self.spec.steps.get(usize::from(task.round.step));
+        task.kind == TaskKind::Notify || step.is_some_and(|step| has_side_effects(&self.spec, step))
     }
 
     /// Returns what the attempt needs.

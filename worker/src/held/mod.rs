@@ -14,12 +14,12 @@
 //! around it do that.
 
 mod grant;
+mod leader_waits;
 mod phase;
 mod pool;
 mod rate;
 mod slots;
 mod spare;
-mod stalls;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -36,11 +36,12 @@ use crate::fetched::Fetched;
 pub(crate) use grant::{
     Grant, LOG_END_BYTES_MAX, LogEnd, Room, ShortWork, SlotKind, StatusLine, Tickets,
 };
+pub(crate) use leader_waits::LeaderWaits;
 use phase::{Phase, Waits};
 pub(crate) use pool::Pool;
 use rate::Rate;
+pub(crate) use slots::GIVEN_UP_PER_SLOT;
 use spare::Spare;
-pub(crate) use stalls::Stalls;
 
 /// Number of reduces per slot that may fetch segments. Further ones count as waiting work. The
 /// number is high enough to keep the network busy while a slot reduces.
@@ -188,7 +189,10 @@ impl Held {
         let mut to_fetch = Vec::new();
         for grant in grants {
             let attempt = grant.attempt;
-            if self.entries.contains_key(&attempt) || self.stopping.contains_key(&attempt) {
+            if self.entries.contains_key(&attempt)
+                || self.stopping.contains_key(&attempt)
+                || self.refused.contains_key(&attempt)
+            {
                 continue;
             }
             let phase = match grant.work {
@@ -250,7 +254,7 @@ impl Held {
         let waited = taken.grant.waited + (taken.began - entry.arrived);
         entry.time = taken
             .grant
-            .stalls
+            .leader_waits
             .run_time(waited, taken.began..Instant::now());
         if outcome.is_result() {
             self.sums.results += 1;
@@ -327,9 +331,25 @@ impl Held {
         }
     }
 
+    /// Gives up attempts that should run elsewhere. Those that have not started are handed back.
+    /// The others are stopped and reported at once, because their threads may hang. An attempt that
+    /// is past recall runs on.
+    pub(crate) fn abandon(&mut self, attempts: &[AttemptId]) {
+        self.hand_back(attempts);
+        for &attempt in attempts {
+            if let Some(entry) = self.entries.get(&attempt)
+                && matches!(entry.phase, Phase::Running)
+                && entry.grant.progress.abandon()
+            {
+                self.drop_entry(attempt);
+                self.refuse(attempt, Outcome::Killed, Some(KillReason::Stalled));
+            }
+        }
+    }
+
     /// Forgets everything at the end of a registration, because grants under it no longer count.
     /// The segments of finished maps stay on the disk and are reported to the leader again.
-    pub(crate) fn abandon(&mut self) {
+    pub(crate) fn forget_all(&mut self) {
         for attempt in self.ids() {
             self.drop_entry(attempt);
         }
@@ -492,6 +512,8 @@ impl Held {
         self.spare.withdraw(attempt);
         if let Some(entry) = self.entries.remove(&attempt) {
             self.waits.remove(attempt, &entry.phase);
+            // Its thread may wake up much later, and must not begin what another attempt repeats.
+            entry.grant.progress.abandon();
             entry.grant.stop();
             if matches!(entry.phase, Phase::Running) {
                 self.stopping.insert(attempt, Instant::now());

@@ -11,7 +11,7 @@ use super::{Entry, Held, Phase, SlotKind, StartedAttempt};
 pub(super) const STUCK_AFTER: Duration = Duration::from_secs(10);
 /// Maximum number of stuck threads that are replaced, per configured slot. After that the worker
 /// continues with the slots that are left.
-const GIVEN_UP_PER_SLOT: u32 = 16;
+pub(crate) const GIVEN_UP_PER_SLOT: u32 = 16;
 /// A plan that takes longer leaves the control slot, so that other jobs can begin and end.
 pub(super) const SLOW_PLAN_TIME: Duration = Duration::from_millis(500);
 /// How many plans may run outside the control slot.
@@ -27,6 +27,7 @@ impl Held {
             while queue.pop_front_if(is_gone).is_some() {}
         }
         let attempt = match kind {
+            SlotKind::Control if self.in_control.is_some() => return None,
             SlotKind::Control => self.control_ready.pop_front()?,
             SlotKind::Task => self.ready.remove(self.next_place()?)?,
             SlotKind::Spare => {
@@ -63,6 +64,20 @@ impl Held {
         })
     }
 
+    /// Returns the attempt that a free slot of this kind would take now.
+    pub(crate) fn peek(&self, kind: SlotKind) -> Option<AttemptId> {
+        match kind {
+            SlotKind::Control if self.in_control.is_some() => None,
+            SlotKind::Control => self
+                .control_ready
+                .iter()
+                .copied()
+                .find(|attempt| self.entries.get(attempt).is_some_and(is_ready)),
+            SlotKind::Task => self.ready.get(self.next_place()?).copied(),
+            SlotKind::Spare => self.next_short(),
+        }
+    }
+
     /// Returns the place in the queue of the attempt that an ordinary slot can start now.
     pub(super) fn next_place(&self) -> Option<usize> {
         let idle = self.idle_slots();
@@ -97,7 +112,8 @@ impl Held {
     /// Takes the control slot from a slow plan, which keeps its thread. Returns true if it did.
     pub(crate) fn reclaim_control(&mut self, now: Instant) -> bool {
         let is_plan = |attempt: &AttemptId| attempt.task.kind == TaskKind::Plan;
-        let outside = self.replaced.iter().copied().filter(is_plan).count();
+        let outside = self.replaced.difference(&self.given_up);
+        let outside = outside.copied().filter(is_plan).count();
         let slow = self.in_control.take_if(|(attempt, since)| {
             is_plan(attempt)
                 && outside < SLOW_PLANS_MAX
@@ -127,6 +143,15 @@ impl Held {
             }
         }
         kinds
+    }
+
+    /// Returns how many threads go on although their attempts were stopped long ago.
+    pub(crate) fn threads_stuck(&self, now: Instant) -> u32 {
+        let not_replaced = self
+            .stopping
+            .values()
+            .filter(|since| now.saturating_duration_since(**since) >= STUCK_AFTER);
+        u32::try_from(self.given_up.len() + not_replaced.count()).unwrap_or(u32::MAX)
     }
 
     /// Returns true if the thread that ran this attempt was replaced.

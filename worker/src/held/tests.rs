@@ -24,16 +24,19 @@ fn spec() -> JobSpec {
     JobSpec::new(Vec::new(), Vec::new(), output)
 }
 
-fn grant(text: &str) -> Arc<Grant> {
-    let attempt = id(text);
-    let file = InputFile {
+fn input_file() -> InputFile {
+    InputFile {
         header: Vec::new(),
         path: "/a".to_owned(),
         display: "a".to_owned(),
         bytes: 1,
         origin: InputOrigin::FileSystem { modified_ns: 0 },
         sample: None,
-    };
+    }
+}
+
+fn grant(text: &str) -> Arc<Grant> {
+    let attempt = id(text);
     let split = SplitRange {
         file: 0,
         offset: 0,
@@ -46,7 +49,7 @@ fn grant(text: &str) -> Arc<Grant> {
             broadcast: Broadcast::None,
         },
         vivat_shared::ids::TaskKind::Map => Work::Map {
-            file,
+            file: input_file(),
             combined: CombinedFiles::default(),
             split,
             splits: 1,
@@ -83,8 +86,10 @@ fn grant(text: &str) -> Arc<Grant> {
         },
         cluster: ClusterId(1),
         waited: Duration::ZERO,
-        stalls: Default::default(),
+        leader_waits: Default::default(),
+        requests: Arc::default(),
         progress: Arc::default(),
+        activity: Arc::default(),
         status: Arc::default(),
         log_end: Arc::default(),
         read_ahead: Default::default(),
@@ -189,7 +194,7 @@ fn new_registration_ends_everything_of_the_old_one() {
     let first = held.next(SlotKind::Task).unwrap();
     let second = held.next(SlotKind::Task).unwrap();
     held.finish(&first, Outcome::Committed);
-    held.abandon();
+    held.forget_all();
     assert!(held.ids().is_empty() && held.reports(10).is_empty());
     assert!(held.next(SlotKind::Task).is_none());
     assert!(second.grant.cancel.is_cancelled());
@@ -433,6 +438,48 @@ fn command_that_outstays_the_spare_slot_runs_on_and_takes_the_next_free_slot() {
     assert!(held.next(SlotKind::Task).is_some());
 }
 
+#[test]
+fn abandoned_attempt_is_reported_at_once_and_its_late_thread_changes_nothing() {
+    let mut held = Held::new(1);
+    held.take_in(maps(0..1));
+    let stuck = held.next(SlotKind::Task).unwrap();
+    let attempt = stuck.grant.attempt;
+    held.abandon(&[attempt]);
+    assert!(stuck.grant.cancel.is_cancelled() && !stuck.grant.progress.pass_recall());
+    let reason = held.run_report(attempt).kill_reason;
+    assert_eq!(reason, Some(KillReason::Stalled));
+
+    let later = Instant::now() + STUCK_AFTER;
+    assert_eq!(held.give_up_stuck(later), [SlotKind::Task]);
+    assert_eq!(held.threads_stuck(later), 1);
+    held.take_in(maps(0..3));
+    assert_ne!(held.next(SlotKind::Task).unwrap().grant.attempt, attempt);
+
+    assert!(!held.finish(&stuck, Outcome::Committed));
+    held.forget_replaced(attempt);
+    assert_eq!(held.reports(9), [(attempt, Outcome::Killed)]);
+    assert_eq!(held.threads_stuck(later), 0);
+    assert!(held.next(SlotKind::Task).is_none(), "the slot is in use");
+}
+
+#[test]
+fn abandoning_hands_back_what_has_not_started_and_spares_what_is_past_recall() {
+    let mut held = Held::new(1);
+    held.take_in(maps(0..1));
+    let running = held.next(SlotKind::Task).unwrap();
+    assert!(running.grant.progress.pass_recall());
+    let waiting = ["map-1", "reduce-0", "plan-0"].map(|task| format!("job-1.0.0.{task}.1"));
+    held.take_in(waiting.iter().map(|attempt| grant(attempt)).collect());
+    assert_eq!(held.peek(SlotKind::Control), Some(id(&waiting[2])));
+
+    held.abandon(&held.ids());
+    let outcomes = held.reports(9).into_iter().map(|(_, outcome)| outcome);
+    assert_eq!(outcomes.collect::<Vec<_>>(), vec![Outcome::HandedBack; 3]);
+    assert_eq!(held.peek(SlotKind::Control), None);
+    assert!(!running.grant.cancel.is_cancelled());
+    assert!(held.finish(&running, Outcome::Committed));
+}
+
 type Change = fn(&mut Held, &Arc<Grant>, &mut Option<StartedAttempt>);
 
 /// Everything that can happen to an attempt.
@@ -454,7 +501,7 @@ const CHANGES: [Change; 10] = [
     |held, grant, _| held.kill(&[grant.attempt]),
     |held, grant, _| held.hand_back(&[grant.attempt]),
     |held, grant, _| drop(held.reported(&HashSet::from([grant.attempt]))),
-    |held, _, _| held.abandon(),
+    |held, _, _| held.forget_all(),
 ];
 /// How many changes follow one another. This is enough for a reduce that fetches twice.
 const CHANGES_IN_A_ROW: u32 = 4;

@@ -42,7 +42,8 @@ fn discard_part(services: &Services, grant: &Grant) {
     }
 }
 
-/// Returns a future that deletes the leftover objects of ended jobs. Errors are only logged.
+/// Returns a future that deletes the leftover objects of ended jobs. Errors are only logged. The
+/// call itself reads the worker's disk.
 pub(crate) fn delete_leftover_objects(
     services: &Services,
     jobs: &[JobId],
@@ -55,6 +56,7 @@ pub(crate) fn delete_leftover_objects(
         let waiting = Waiting {
             runtime: services.runtime.clone(),
             stopped: Default::default(),
+            requests: Default::default(),
         };
         let cluster = services.dir.cluster()?;
         let objects = Objects::new(&stores, &url, Owner { cluster, job }, waiting);

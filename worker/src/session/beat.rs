@@ -1,17 +1,23 @@
 //! Sends heartbeats. They renew the lease and report the held attempts and their progress. The
 //! answer lists attempts to stop, ended jobs, deleted datasets and revoked callers.
+//!
+//! A heartbeat also has the results of the worker's own checks. So nothing here may wait for the
+//! disk.
 
 use std::convert::Infallible;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::time::MissedTickBehavior;
 use vivat_client::services::Tasks;
 use vivat_proto::v1;
+use vivat_shared::health::{Stillness, Wait};
 use vivat_shared::ids::{AttemptId, DatasetId, JobId};
 use vivat_shared::view::WorkerLimit;
 
 use super::cleanup::Cleanup;
+use super::stillness::{StillnessWatch, is_between_commands};
 use super::{Registration, Session, SessionEnd, after_error};
+use crate::health::DiskSpace;
 use crate::held::{Grant, Held};
 use crate::limits::Shortages;
 
@@ -24,6 +30,8 @@ impl Session {
         let mut ticks = tokio::time::interval(registration.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut cleanup = Cleanup::default();
+        let mut stillness = StillnessWatch::new();
+        let mut last_checks = v1::WorkerChecks::default();
         // An idle worker sends a heartbeat only every `idle_beats` intervals, as the leader says.
         // `passed` counts the intervals since the last one.
         let (mut idle_beats, mut passed) = (0, 0_u32);
@@ -37,11 +45,17 @@ impl Session {
                 leadership.mark_unchanged();
                 idle_beats = 0;
             }
-            if passed < idle_beats && self.attempts.read(Held::is_empty) {
+            // Pulls use this measurement, so it is also taken without a heartbeat.
+            let space = self.health.disk_space().await;
+            let checks = self.checks();
+            log_disk_change(&last_checks.disk_problem, &checks.disk_problem);
+            let has_news = shows_trouble(&checks) || shows_trouble(&last_checks);
+            last_checks = checks.clone();
+            if passed < idle_beats && !has_news && self.attempts.read(Held::is_empty) {
                 continue;
             }
             passed = 0;
-            let request = self.heartbeat(registration);
+            let request = self.heartbeat(registration, space, checks, &mut stillness);
             let answer = self
                 .call(BEAT_TIMEOUT, BEAT_TIMEOUT, Tasks::heartbeat, &request)
                 .await;
@@ -64,15 +78,34 @@ impl Session {
         }
     }
 
-    fn heartbeat(&self, registration: Registration) -> v1::HeartbeatRequest {
+    fn checks(&self) -> v1::WorkerChecks {
+        let now = Instant::now();
+        v1::WorkerChecks {
+            disk_problem: self.dir.disk_problem().unwrap_or_default(),
+            threads_stuck: self.attempts.read(|held| held.threads_stuck(now)),
+            peers: self.peers.results(tokio::time::Instant::now()),
+        }
+    }
+
+    fn heartbeat(
+        &self,
+        registration: Registration,
+        space: DiskSpace,
+        checks: v1::WorkerChecks,
+        stillness: &mut StillnessWatch,
+    ) -> v1::HeartbeatRequest {
         let (held, running) = self.attempts.read(|held| (held.ids(), held.running()));
+        stillness.update(&running, Instant::now());
+        let has_disk_problem = !checks.disk_problem.is_empty();
         let jobs = self.dir.jobs();
-        let usage = self.blocks.usage();
+        let DiskSpace {
+            is_full,
+            free_bytes,
+            blocks: usage,
+        } = space;
         // Space that is reserved for writers counts as used.
         let disk_used_bytes = usage.used.saturating_add(usage.reserved);
         // Others may have taken the room that the budget counted on. 0 would mean "not known".
-        let is_full = self.dir.is_full();
-        let free_bytes = if is_full { 0 } else { self.dir.free_bytes() };
         let disk_bytes = usage
             .budget
             .min(disk_used_bytes.saturating_add(free_bytes).max(1));
@@ -88,7 +121,10 @@ impl Session {
         v1::HeartbeatRequest {
             worker: Some(registration.worker.into()),
             held: held.into_iter().map(Into::into).collect(),
-            progress: running.iter().map(|grant| progress(grant)).collect(),
+            progress: running
+                .iter()
+                .map(|grant| progress(grant, stillness.get(grant, has_disk_problem)))
+                .collect(),
             jobs: jobs
                 .into_iter()
                 .take(JOBS_ASKED_MAX)
@@ -101,6 +137,7 @@ impl Session {
             held_by: held_by.map_or("", WorkerLimit::word).to_owned(),
             workers_need_tickets: self.blocks.needs_tickets(),
             machine: crate::system::machine_load(),
+            checks: Some(checks),
         }
     }
 
@@ -112,6 +149,9 @@ impl Session {
             tracing::debug!(attempts = kill.len(), "told to stop attempts");
             self.attempts.change(|held| held.kill(&kill));
         }
+        self.abandon(&attempts(answer.abandon));
+        self.peers.replace(answer.peers);
+        self.health.learn_verdict(answer.health.map(Into::into));
         if let Some(told) = answer.shut_out {
             self.shut_out.replace(told);
         }
@@ -122,9 +162,37 @@ impl Session {
         let jobs = |jobs: Vec<u64>| jobs.into_iter().map(JobId).collect();
         self.clean_up(jobs(answer.ended_jobs), jobs(answer.kept_jobs), cleanup);
     }
+
+    fn abandon(&self, attempts: &[AttemptId]) {
+        if attempts.is_empty() {
+            return;
+        }
+        tracing::debug!(attempts = attempts.len(), "told to abandon attempts");
+        if self.dir.disk_problem().is_some() {
+            for grant in self.attempts.read(Held::running) {
+                if attempts.contains(&grant.attempt) && is_between_commands(&grant) {
+                    grant.progress.abandon_anyway();
+                }
+            }
+        }
+        self.attempts.change(|held| held.abandon(attempts));
+    }
 }
 
-fn progress(grant: &Grant) -> v1::AttemptProgress {
+/// Returns true if the leader must hear of these checks soon, even from an idle worker.
+fn shows_trouble(checks: &v1::WorkerChecks) -> bool {
+    !checks.disk_problem.is_empty() || checks.peers.iter().any(|peer| peer.failing_ms > 0)
+}
+
+fn log_disk_change(before: &str, problem: &str) {
+    match (before.is_empty(), problem.is_empty()) {
+        (true, false) => tracing::warn!(problem, "the check of this worker's disk fails"),
+        (false, true) => tracing::info!("this worker's disk works again"),
+        (true, true) | (false, false) => {}
+    }
+}
+
+fn progress(grant: &Grant, stillness: Stillness) -> v1::AttemptProgress {
     let counts = grant.progress.counts();
     v1::AttemptProgress {
         attempt: Some(grant.attempt.into()),
@@ -133,6 +201,9 @@ fn progress(grant: &Grant) -> v1::AttemptProgress {
         inputs_succeeded: counts.inputs_succeeded,
         inputs_failed: counts.inputs_failed,
         status: grant.status.get(),
+        still_ms: stillness.still_ms,
+        waits_for: stillness.waits_for.map_or("", Wait::word).to_owned(),
+        is_past_recall: stillness.is_past_recall,
     }
 }
 

@@ -45,13 +45,15 @@ impl Session {
         let busy = self.attempts.read(Held::busy_jobs);
         ended.retain(|job| !busy.contains(job));
         kept.retain(|job| !busy.contains(job));
-        self.services.forget_jobs(&[&ended[..], &kept[..]].concat());
-        tokio::spawn(delete_leftover_objects(&self.services, &ended));
-        let (dir, known) = (self.dir.clone(), state.kept.clone());
-        let deletion = dir.threads().run(move || {
-            delete(&dir, &ended);
+        let programs = self.services.forget_jobs(&[&ended[..], &kept[..]].concat());
+        let (services, known) = (self.services.clone(), state.kept.clone());
+        let deletion = self.dir.threads().run(move || {
+            drop(programs);
+            let objects = delete_leftover_objects(&services, &ended);
+            services.runtime.spawn(objects);
+            delete(&services.dir, &ended);
             let mut known = known.lock();
-            keep(&dir, &kept, &mut known);
+            keep(&services.dir, &kept, &mut known);
         });
         state.task = Some(tokio::spawn(async {
             // The only error is a panic, which the panic hook has reported.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use vivat_engine::CancelFlag;
+use vivat_files::remote::Requests;
 use vivat_proto::convert::attempt::{assignment_from_wire, rounds_from_wire};
 use vivat_proto::error::{WireError, required};
 use vivat_proto::v1;
@@ -154,8 +155,14 @@ impl PullContext {
             worker: registration.worker,
             cluster: registration.cluster,
             waited,
-            stalls: Default::default(),
+            leader_waits: Default::default(),
+            requests: Arc::new(if assignment.attempt.number > 1 {
+                Requests::for_retry()
+            } else {
+                Requests::default()
+            }),
             progress: Arc::default(),
+            activity: Arc::default(),
             status: Arc::default(),
             log_end: Arc::default(),
             read_ahead: Default::default(),

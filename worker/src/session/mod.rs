@@ -11,11 +11,13 @@ mod blocks;
 mod cleanup;
 mod granted;
 mod leave;
+mod peers;
 mod pull;
 mod report;
 mod restore;
 mod secrets;
 mod shut_out;
+mod stillness;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -34,6 +36,7 @@ use vivat_shared::job::HostIdentity;
 use crate::attempt::Services;
 use crate::blocks::Blocks;
 use crate::dir::{DirError, WorkerDir};
+use crate::health::WorkerHealth;
 use crate::leader::{another_leader, is_stale};
 use crate::limits::Limits;
 use crate::shared_attempts::SharedAttempts;
@@ -41,6 +44,7 @@ use crate::shuffle::Shuffle;
 use crate::slots::Slots;
 
 pub(crate) use self::leave::leave;
+pub(crate) use self::peers::PeerChecks;
 pub(crate) use self::shut_out::ShutOut;
 
 /// Timeout of every call but the pull and the heartbeat.
@@ -91,6 +95,8 @@ pub(crate) struct Session {
     pub(crate) blocks: Blocks,
     pub(crate) shut_out: ShutOut,
     pub(crate) limits: Limits,
+    pub(crate) health: WorkerHealth,
+    pub(crate) peers: PeerChecks,
     /// Time between two reports of all blocks.
     pub(crate) block_report_interval: Duration,
     pub(crate) introduction: Introduction,
@@ -103,14 +109,14 @@ impl Session {
     pub(crate) async fn run(&self, mut crashed: Vec<AttemptId>) -> DirError {
         loop {
             let registration = self.register(&crashed).await;
-            self.slots.forget_crashes(&mut crashed);
+            let crashes = std::mem::take(&mut crashed).len();
             if let Err(error) = self.adopt(registration).await {
                 return error;
             }
             let worker = registration.worker.worker;
             self.blocks.identify(worker, registration.cluster);
             self.registered.send_replace(Some(registration.worker));
-            let end = self.serve(registration).await;
+            let end = self.serve(registration, crashes).await;
             self.registered.send_replace(None);
             match end {
                 SessionEnd::Stale => {
@@ -119,14 +125,21 @@ impl Session {
                     let unreported = self.attempts.read(|held| held.reports(usize::MAX).len());
                     let worker = registration.worker;
                     tracing::warn!(%worker, unreported, "registration is stale");
-                    self.attempts.change(crate::held::Held::abandon);
+                    self.attempts.change(crate::held::Held::forget_all);
                 }
             }
         }
     }
 
-    async fn serve(&self, registration: Registration) -> SessionEnd {
+    /// `crashes` is the number of attempts that the registration has reported as crashed.
+    async fn serve(&self, registration: Registration, crashes: usize) -> SessionEnd {
         let pull = async {
+            if crashes > 0 {
+                let slots = self.slots.clone();
+                let forget = move || slots.forget_crashes(crashes);
+                // The only error is a panic, which the panic hook has reported.
+                let _done = self.dir.threads().run(forget).await;
+            }
             self.restore(registration).await?;
             self.pull(registration).await
         };
@@ -139,6 +152,7 @@ impl Session {
             Err(end) = self.report_blocks(registration) => end,
             Err(end) = self.report_lost_blocks(registration) => end,
             never = self.watch_leader() => match never {},
+            never = self.peers.run() => match never {},
         }
     }
 

@@ -33,7 +33,7 @@ impl Session {
                 control_free: room.control_free,
                 spare_free: room.spare_free,
                 spare_takes_commands: room.spare_takes_commands,
-                is_disk_full: (room.want > 0 || room.control_free) && self.dir.is_full(),
+                is_disk_full: (room.want > 0 || room.control_free) && self.dir.was_full(),
                 wait_ms: WAIT_MS,
             };
             match self.pull_once(&request, room).await {

@@ -64,7 +64,7 @@ impl Session {
                 // This failpoint simulates a lost answer.
                 Ok(_) if point("report-answered").is_err() => {}
                 Ok(answer) => {
-                    if !self.settle(answer.verdicts).await {
+                    if !self.settle(answer.verdicts) {
                         // The answer named none of these reports: send them again, after a pause.
                         tokio::time::sleep(PAUSE_AFTER_REFUSAL).await;
                     }
@@ -75,7 +75,7 @@ impl Session {
     }
 
     /// Removes the answered reports. Returns false if there were none.
-    async fn settle(&self, verdicts: Vec<v1::Verdict>) -> bool {
+    fn settle(&self, verdicts: Vec<v1::Verdict>) -> bool {
         let verdicts: HashMap<AttemptId, bool> = verdicts
             .into_iter()
             .filter_map(|verdict| Some((verdict.attempt?.try_into().ok()?, verdict.accepted)))
@@ -100,8 +100,8 @@ impl Session {
                 discard_output(&services, &grant);
             }
         };
-        // The only error is a panic, which the panic hook has reported.
-        let _done = self.dir.threads().run(discard).await;
+        // The next reports must not wait for a disk. The panic hook reports the only error.
+        tokio::spawn(self.dir.threads().run(discard));
         any
     }
 }

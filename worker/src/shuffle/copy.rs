@@ -20,6 +20,7 @@ use vivat_shared::ids::AttemptId;
 use vivat_shared::limits::MESSAGE_BYTES_MAX;
 
 use crate::dir::WorkerDir;
+use crate::off_runtime::DropOffRuntime;
 
 /// Counts the copies that this process has begun.
 static COPIES: AtomicU64 = AtomicU64::new(0);
@@ -74,10 +75,13 @@ impl Source {
         let mut answers = answers.into_inner();
         let own = dir.clone();
         let mut copy = on_disk(dir, move || Unfinished::create(&own, map)).await?;
-        while let Some(answer) = answers.message().await? {
-            copy = on_disk(dir, move || copy.add(&answer)).await?;
+        loop {
+            let idle = DropOffRuntime::new(copy, dir.threads());
+            let Some(answer) = answers.message().await? else {
+                return on_disk(dir, move || idle.into_inner().finish()).await;
+            };
+            copy = on_disk(dir, move || idle.into_inner().add(&answer)).await?;
         }
-        on_disk(dir, move || copy.finish()).await
     }
 }
 

@@ -14,6 +14,7 @@ use vivat_engine::SegmentError;
 use vivat_engine::segment::open_run;
 use vivat_proto::v1;
 use vivat_shared::attempt::{AttemptFailure, Outcome, SegmentLocation, Work};
+use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, Epoch, RoundId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 
 use super::fetch_state::{Batch, Failure, FetchProblem, FetchState, MapOutput};
@@ -87,7 +88,15 @@ impl Shuffle {
                 self.attempts.change(|held| held.fetched(attempt, fetched));
             }
             Err(error) => {
-                let cause = self.dir.cause("fetched segments", &error);
+                let dir = self.dir.clone();
+                let describing = self.dir.threads().run(move || {
+                    dir.check_full();
+                    dir.cause("fetched segments", &error)
+                });
+                let cause = describing.await.unwrap_or_else(|panic| {
+                    let detail = panic.to_string();
+                    FailureCause::Internal { detail }
+                });
                 tracing::warn!(%attempt, cause = %cause, "cannot gather segments");
                 let outcome = Outcome::Failed(AttemptFailure {
                     log: None,

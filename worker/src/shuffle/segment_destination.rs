@@ -90,7 +90,10 @@ impl SegmentDestination {
             ))
         } else {
             tokio::fs::create_dir_all(&self.scratch).await?;
-            keep_reserve_in(&self.scratch, expected_bytes)?;
+            let scratch = self.scratch.clone();
+            Threads::Own
+                .run(move || keep_reserve_in(&scratch, expected_bytes))
+                .await??;
             let name = format!("map-{}.{}", output.map, output.attempt);
             let path = self.scratch.join(name);
             let file = File::create(&path).await?;

@@ -24,7 +24,7 @@ use vivat_shared::limits::{FETCH_BATCH_MAX, SERVED_STREAMS_MAX, STREAM_CHUNK_BYT
 
 use super::copy::Source;
 use super::tickets::TicketCheck;
-use crate::blocks::Blocks;
+use crate::blocks::{Blocks, check_disk};
 use crate::dir::WorkerDir;
 use crate::holders::Holders;
 
@@ -168,6 +168,7 @@ impl SegmentService for SegmentServer {
             let problem = format!("{worker} is not at this address");
             return Err(Status::failed_precondition(problem));
         }
+        check_disk(&self.dir)?;
         let channel = self.holders.get(&request.from);
         let source = Source {
             channel: channel.ok_or_else(|| Status::invalid_argument("`from` is no address"))?,
@@ -177,6 +178,13 @@ impl SegmentService for SegmentServer {
         let copied = source.copy_to(&self.dir, &maps).await?;
         let copied = copied.into_iter().map(Into::into).collect();
         Ok(Response::new(v1::CopySegmentsResponse { copied }))
+    }
+
+    async fn ping(
+        &self,
+        _: Request<v1::PingRequest>,
+    ) -> Result<Response<v1::PingResponse>, Status> {
+        Ok(Response::new(v1::PingResponse {}))
     }
 }
 

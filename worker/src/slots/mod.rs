@@ -9,12 +9,14 @@ mod dispatch;
 mod outcome;
 mod panics;
 mod plan_chunks;
+mod unserved;
 
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use vivat_engine::activity::{Actor, Context};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, TaskKind};
 use vivat_shared::threads::{self, Thread};
@@ -24,11 +26,12 @@ use self::dispatch::dispatch;
 use self::outcome::Ended;
 use self::panics::{caught, install_hook};
 use self::plan_chunks::send_chunk;
+use self::unserved::Unserved;
 use crate::attempt::log::KeptLog;
 use crate::attempt::slot::Slot;
 use crate::attempt::{Attempt, Fault, Services};
 use crate::dir::{CELL_CONTROL, RunningCells};
-use crate::held::{Grant, SlotKind, StartedAttempt};
+use crate::held::{GIVEN_UP_PER_SLOT, Grant, SlotKind, StartedAttempt};
 use crate::inputs::splits::SendChunk;
 use crate::load::{self, Load};
 use crate::shared_attempts::SharedAttempts;
@@ -51,6 +54,7 @@ pub(crate) struct Slots {
     next_cell: AtomicUsize,
     /// The cells of replaced threads that have ended.
     free_cells: Mutex<Vec<usize>>,
+    unserved: Mutex<[(SlotKind, Unserved); 2]>,
     /// Set in a simulation, where a thread would make two runs of one seed differ.
     async_slots: OnceLock<AsyncSlots>,
 }
@@ -64,7 +68,10 @@ impl Slots {
         load: Load,
     ) -> Self {
         install_hook();
+        let threads_max = services.slot_count.saturating_mul(GIVEN_UP_PER_SLOT);
+        let kinds = [SlotKind::Control, SlotKind::Task];
         Self {
+            unserved: Mutex::new(kinds.map(|kind| (kind, Unserved::new(threads_max)))),
             next_cell: AtomicUsize::new(first_slots(services.slot_count).count()),
             attempts: services.attempts.clone(),
             services,
@@ -112,6 +119,15 @@ impl Slots {
             tracing::warn!(?kind, "a program does not stop; its slot is replaced");
             self.replace_thread(kind);
         }
+        if self.async_slots.get().is_some() {
+            return;
+        }
+        for (kind, unserved) in self.unserved.lock().iter_mut() {
+            if unserved.needs_thread(self.attempts.read(|held| held.peek(*kind)), now) {
+                tracing::warn!(?kind, "a slot hangs between attempts; it is replaced");
+                self.replace_thread(*kind);
+            }
+        }
     }
 
     fn replace_thread(self: &Arc<Self>, kind: SlotKind) {
@@ -127,15 +143,8 @@ impl Slots {
     }
 
     /// Clears the list of attempts that a crash interrupted. Call it once the leader has the list.
-    pub(crate) fn forget_crashes(&self, crashed: &mut Vec<AttemptId>) {
-        if crashed.is_empty() {
-            return;
-        }
-        tracing::warn!(
-            attempts = crashed.len(),
-            "attempts that ran in a crash were reported"
-        );
-        crashed.clear();
+    pub(crate) fn forget_crashes(&self, attempts: usize) {
+        tracing::warn!(attempts, "attempts that ran in a crash were reported");
         if let Err(error) = self.cells.clear() {
             tracing::warn!(error = %error, "cannot clear the list of running attempts");
         }
@@ -154,6 +163,8 @@ impl Slots {
         };
         while let Some(started) = self.attempts.next(kind, || rest(marked)) {
             let attempt = started.grant.attempt;
+            // This comes first, because even the mark may hang.
+            let _entered = context(&started.grant).enter(Actor::Slot);
             self.mark(cell, Some(attempt));
             if kind != SlotKind::Control && !marked {
                 crate::system::yield_to_others();
@@ -267,6 +278,15 @@ impl Slots {
                 std::process::abort();
             }
         }
+    }
+}
+
+fn context(grant: &Grant) -> Context {
+    Context {
+        activity: grant.activity.clone(),
+        progress: grant.progress.clone(),
+        has_side_effects: grant.has_side_effects(),
+        thread_id: crate::system::thread_id,
     }
 }
 

@@ -6,6 +6,7 @@ use vivat_shared::attempt::{AttemptFailure, Outcome, Work};
 use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::compat;
 use vivat_shared::details::DiscardedPlan;
+use vivat_shared::ids::TaskKind;
 use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
 use vivat_shared::stage::ReplanReason;
 use vivat_shared::timeline::KillReason;
@@ -43,7 +44,12 @@ impl Slots {
             Ok(Err(Fault::BadSegment { map })) => return self.fetch_again(started, map),
             Err(panic) => self.panicked(&grant, log.secrets.mask(&panic), slot.cell),
         };
+        tell_about_stores(&grant, &outcome);
         keep_log(&self.services, &grant, log, &mut outcome);
+        if matches!(outcome, Outcome::Failed(_)) {
+            // The next pull must say so if the disk is full, or it would bring the next failure.
+            self.services.dir.check_full();
+        }
         match &outcome {
             Outcome::Failed(failure) => tracing::warn!(
                 attempt = %grant.attempt,
@@ -89,6 +95,17 @@ impl Slots {
     fn needs_ordinary_slot(&self, grant: &Grant, reason: &ReplanReason) -> bool {
         let had_less = self.services.memory_bytes(grant) < self.services.slot_memory_bytes;
         had_less && *reason == ReplanReason::OutOfMemory
+    }
+}
+
+/// Adds to the report what the masters need to tell an outage from a wrong address.
+fn tell_about_stores(grant: &Grant, outcome: &Outcome) {
+    let has_failed = matches!(outcome, Outcome::Failed(_));
+    if has_failed && let Some(outage) = grant.requests.outage() {
+        grant.tell(&outage);
+    }
+    if has_failed || grant.attempt.task.kind == TaskKind::Plan {
+        grant.tell_answered_stores();
     }
 }
 

@@ -11,6 +11,7 @@ use vivat_proto::convert::outcome::run_to_wire;
 use vivat_proto::v1;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::attempt::{Outcome, PlanChunk};
+use vivat_shared::health::Wait;
 use vivat_shared::ids::AttemptId;
 
 use crate::attempt::{Fault, Services};
@@ -28,6 +29,9 @@ pub(super) async fn send_chunk(
     content: PlanChunk,
     seal: Option<&Outcome>,
 ) -> Result<(), Fault> {
+    if seal.is_some() {
+        grant.tell_answered_stores();
+    }
     let (files, splits) = chunk_to_wire(content);
     let request = v1::AppendPlanRequest {
         worker: Some(grant.worker.into()),
@@ -55,6 +59,7 @@ pub(super) async fn send_chunk(
             }
         }
     };
+    let _waiting = grant.activity.wait(Wait::Leader);
     tokio::select! {
         sent = send => sent,
         () = grant.stopped.cancelled() => Err(Fault::Stopped),

@@ -201,4 +201,11 @@ impl SegmentService for Service {
     ) -> Result<Response<v1::CopySegmentsResponse>, Status> {
         Err(Status::unimplemented("nothing is copied here"))
     }
+
+    async fn ping(
+        &self,
+        _request: Request<v1::PingRequest>,
+    ) -> Result<Response<v1::PingResponse>, Status> {
+        Ok(Response::new(v1::PingResponse {}))
+    }
 }

@@ -8,6 +8,7 @@
 
 mod blocks;
 mod common;
+mod health;
 mod holder;
 mod job;
 mod leader;

@@ -10,7 +10,7 @@ use vivat_shared::caller::Caller;
 use vivat_shared::dataset::{BlockSummary, Holder};
 use vivat_store::StoreError;
 
-use super::{BlockServer, own};
+use super::{BlockServer, check_disk, own};
 use crate::blocks::error::{keep_status, store_status};
 use crate::blocks::fetch::Wanted;
 use crate::blocks::pipeline::{Pipeline, ShownTicket, WriteRequest};
@@ -28,6 +28,7 @@ impl BlockServer {
         let dataset = block.id.dataset;
         self.admit(caller, dataset, BlockRight::Write, own(request.ticket))?;
         let from: Holder = required(request.from, "from")?.into();
+        check_disk(&self.dir)?;
         let _turn = self.copies.turn().await?;
         if let Some(stored) = self.blocks.store().summary(block.id) {
             return same(stored, block);

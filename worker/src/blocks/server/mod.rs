@@ -34,6 +34,7 @@ use vivat_shared::ids::DatasetId;
 
 use super::pipeline::ShownTicket;
 use super::{Blocks, Identity};
+use crate::dir::WorkerDir;
 use crate::shared_attempts::SharedAttempts;
 
 /// Number of blocks read at once. Further callers wait for a short time and are then told to try
@@ -58,6 +59,7 @@ const VERIFICATIONS_MAX: usize = 1;
 #[derive(Debug)]
 pub(crate) struct BlockServer {
     blocks: Blocks,
+    dir: Arc<WorkerDir>,
     /// Used to serve the logs of running attempts.
     attempts: Arc<SharedAttempts>,
     /// Checks tickets. `None` if connections are not secured.
@@ -96,11 +98,13 @@ impl ConcurrencyLimit {
 impl BlockServer {
     pub(crate) fn new(
         blocks: Blocks,
+        dir: Arc<WorkerDir>,
         attempts: Arc<SharedAttempts>,
         transport: &Transport,
     ) -> Self {
         Self {
             blocks,
+            dir,
             attempts,
             keyring: transport.keyring().cloned(),
             reads: ConcurrencyLimit::new(READS_MAX, READ_TURN_WAIT),
@@ -173,6 +177,15 @@ impl BlockServer {
             ),
             Kind::OtherWorker(v1::OtherWorker {}),
         ))
+    }
+}
+
+/// Returns an error while this worker's disk fails, so that the sender turns to another worker at
+/// once.
+pub(crate) fn check_disk(dir: &WorkerDir) -> Result<(), Status> {
+    match dir.disk_problem() {
+        Some(problem) => Err(Status::internal(problem)),
+        None => Ok(()),
     }
 }
 

@@ -12,7 +12,7 @@ use vivat_shared::dataset::Holder;
 use vivat_shared::ids::WorkerId;
 use vivat_shared::limits::REPLICAS_MAX;
 
-use super::{BlockServer, WRITE_SORTS, own};
+use super::{BlockServer, WRITE_SORTS, check_disk, own};
 use crate::blocks::error::{failed_hops, keep_status};
 use crate::blocks::pipeline::{End, Pipeline, ShownTicket, WriteRequest};
 
@@ -37,6 +37,7 @@ impl BlockServer {
             true => passed_on,
             false => own(order.next_tickets.remove(0)),
         };
+        check_disk(&self.dir)?;
         let sort = order.next.len().min(WRITE_SORTS - 1);
         let _turn = self.writes[sort].turn().await?;
         let mut pipeline = Pipeline::start(&self.blocks, order);

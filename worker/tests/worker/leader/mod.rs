@@ -60,6 +60,8 @@ pub struct State {
     pub lost_reports: Vec<(AttemptId, Outcome)>,
     pub refuse: BTreeSet<AttemptId>,
     pub kill: BTreeSet<AttemptId>,
+    pub abandon: BTreeSet<AttemptId>,
+    pub health: Option<v1::WorkerHealth>,
     pub take_back: BTreeSet<AttemptId>,
     pub ended_jobs: BTreeSet<u64>,
     pub idle_beats: u32,
@@ -309,6 +311,9 @@ impl WorkerService for Service {
                 masters: Vec::new(),
                 workers_need_tickets: false,
                 idle_beats: state.idle_beats,
+                peers: Vec::new(),
+                abandon: wire(state.abandon.intersection(&state.held).copied()),
+                health: state.health.clone(),
             }
         })?;
         Ok(Response::new(response))

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustix::process::Signal;
+use vivat_engine::activity::{self, Actor};
 use vivat_engine::{
     EngineError, InputError, PlanReport, PlanTask, Progress, ReduceReport, StageEnd, StageSetting,
     StageTask, StagedProgram, cpu, of_input,
@@ -61,10 +62,11 @@ impl Isolated {
             memory_bytes: setting.memory_bytes,
             work,
         };
-        let socket = self
+        let (socket, pid) = self
             .pool
             .take(setting.cancel, share_bytes)
             .map_err(|error| failed(format!("cannot start a process for the query: {error}")))?;
+        let _watched = activity::watch(Actor::QueryProcess(pid));
         let mut attempt = Attempt {
             socket: &socket,
             server: Arc::new(server),

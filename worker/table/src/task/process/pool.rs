@@ -94,13 +94,13 @@ enum State {
 }
 
 impl Pool {
-    /// Returns the socket of a process for one attempt, which must call [`Self::give_back`] or
-    /// [`Self::remove`].
+    /// Returns the socket and the id of a process for one attempt, which must call
+    /// [`Self::give_back`] or [`Self::remove`].
     pub(super) fn take(
         &self,
         cancel: &CancelFlag,
         share_bytes: usize,
-    ) -> io::Result<Arc<UnixStream>> {
+    ) -> io::Result<(Arc<UnixStream>, u32)> {
         let mut processes = self.processes.lock();
         processes.retain_mut(|process| {
             process.idle_since().is_none() || matches!(process.child.try_wait(), Ok(None))
@@ -118,10 +118,10 @@ impl Pool {
             share_bytes: share_bytes as u64,
         };
         process.kernel_kills = kernel_kills();
-        let socket = process.socket.clone();
+        let (socket, pid) = (process.socket.clone(), process.child.id());
         self.processes.lock().push(process);
         self.has_work.notify_one();
-        Ok(socket)
+        Ok((socket, pid))
     }
 
     pub(super) fn give_back(&self, socket: &Arc<UnixStream>) {
