@@ -3,14 +3,16 @@
 
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use vivat_client::{ClientError, JobChange, LeaderClient};
 use vivat_shared::ids::JobId;
 use vivat_shared::view::JobView;
 use vivat_view::failure::Failure;
+use vivat_view::health::{STORE_LINE, tells_of_delay};
 use vivat_view::progress::Change;
 use vivat_view::quantity::TimeSpan;
+use vivat_view::worker_names;
 
 use super::progress::Progress;
 use crate::app::App;
@@ -21,6 +23,12 @@ use crate::process::signals::Interrupt;
 const CHANGES_QUEUED_MAX: usize = 64;
 /// How often the time without a leader is updated.
 const TICK: Duration = Duration::from_millis(100);
+/// The first pause between two questions about what holds a job up. Each further one is twice as
+/// long, so that a long outage prints few lines.
+const DELAY_PAUSE_MIN: Duration = Duration::from_secs(5);
+const DELAY_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Maximum number of lines that are printed of one answer. `vivat job why` has all.
+const DELAY_LINES_MAX: usize = 3;
 
 /// How long a client waits for a leader once it knows that its job exists, in seconds. Masters
 /// restart within that time, and the job goes on meanwhile.
@@ -53,6 +61,7 @@ pub async fn follow(
     interrupt: &mut Interrupt,
 ) -> Result<Ended, Failure> {
     let mut changes = Changes::start(client.clone(), job);
+    let mut delays = Delays::start(client.clone(), job);
     let leadership = client.leadership();
     // Without a timeout, the deadline is in effect never reached.
     let limit = timeout.map_or(Duration::MAX, |it| it.0);
@@ -68,6 +77,7 @@ pub async fn follow(
                     app.json(&Change::new(&change))?;
                 }
                 progress.change(&change);
+                delays.is_wanted.send_replace(progress.wants_delays());
                 if change.job.state.is_final() {
                     drop(progress);
                     app.note_remarks(&change.job);
@@ -76,6 +86,7 @@ pub async fn follow(
             }
             () = interrupt.wait() => return Ok(Ended::Interrupted),
             () = &mut deadline => return Ok(Ended::TimedOut),
+            Some(lines) = delays.queue.recv() => progress.delays(job, &lines),
             _ = ticks.tick() => {
                 let view = leadership.borrow().clone();
                 progress.tick(job, &view);
@@ -129,4 +140,67 @@ impl Drop for Changes {
     fn drop(&mut self) {
         self.task.abort();
     }
+}
+
+/// Asks what holds the job up: a store's last answer, or the attempts that have stalled. A job's
+/// view has only a word for that. A job that is not held up causes no call.
+struct Delays {
+    is_wanted: watch::Sender<bool>,
+    /// The lines of each answer that differs from the one before.
+    queue: mpsc::Receiver<Vec<String>>,
+    task: JoinHandle<()>,
+}
+
+impl Delays {
+    fn start(client: LeaderClient, job: JobId) -> Self {
+        let (is_wanted, mut wanted) = watch::channel(false);
+        let (sender, queue) = mpsc::channel(1);
+        let task = tokio::spawn(async move {
+            let (mut pause, mut last) = (DELAY_PAUSE_MIN, Vec::new());
+            while wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
+                let lines = delay_lines(&client, job).await;
+                if lines != last && sender.send(lines.clone()).await.is_err() {
+                    return;
+                }
+                tokio::time::sleep(pause).await;
+                (pause, last) = if *wanted.borrow() {
+                    (DELAY_PAUSE_MAX.min(pause * 2), lines)
+                } else {
+                    (DELAY_PAUSE_MIN, Vec::new())
+                };
+            }
+        });
+        Self {
+            is_wanted,
+            queue,
+            task,
+        }
+    }
+}
+
+impl Drop for Delays {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// Returns the lines of the job's explanation that say what holds it up. An error is left to the
+/// watch of the job, which meets it too.
+async fn delay_lines(client: &LeaderClient, job: JobId) -> Vec<String> {
+    let Ok(explanation) = client.explain_job(job).await else {
+        return Vec::new();
+    };
+    let mut lines = explanation.lines;
+    lines.retain(|line| tells_of_delay(line));
+    // Stalled attempts must not push out the store's answer.
+    lines.sort_by_key(|line| !line.starts_with(STORE_LINE));
+    lines.truncate(DELAY_LINES_MAX);
+    if worker_names::mentioned(lines.iter().map(String::as_str)).is_empty() {
+        return lines;
+    }
+    let names = worker_names::fetch(client).await;
+    lines
+        .iter()
+        .map(|line| worker_names::in_text(line, &names))
+        .collect()
 }

@@ -14,6 +14,7 @@ use vivat_shared::attempt::counters::{self, MAP_INPUT_BYTES};
 use vivat_shared::ids::JobId;
 use vivat_shared::shown::shown;
 use vivat_shared::view::JobView;
+use vivat_view::health::is_held_up;
 use vivat_view::progress::{Change, Position, WHOLE, pace, share};
 use vivat_view::quantity::counted;
 use vivat_view::reasons::replans;
@@ -126,6 +127,23 @@ impl Progress {
         self.draw();
     }
 
+    /// Returns true if a store or stalled attempts hold the job up, and a person would be told.
+    pub fn wants_delays(&self) -> bool {
+        let is_for_people = matches!(self.form, Form::Bar(..) | Form::Lines);
+        let latest = self.latest.as_ref();
+        is_for_people && latest.is_some_and(|change| is_held_up(&change.job.reason))
+    }
+
+    /// Prints the lines that say what holds the job up, unless it has gone on meanwhile.
+    pub fn delays(&self, job: JobId, lines: &[String]) {
+        if !self.wants_delays() {
+            return;
+        }
+        for line in lines {
+            self.print_line(&format!("{job}: {}", shown(line)));
+        }
+    }
+
     /// Updates the progress as time passes, and says if there is no leader.
     pub fn tick(&mut self, job: JobId, leader: &LeaderView) {
         self.print_logs(&echo::take());
@@ -221,7 +239,7 @@ impl Progress {
     /// Returns the part of the progress whose change is worth a new line.
     fn tasks_and_wait(&self, job: &JobView) -> String {
         let waits = !job.reason.is_empty() && !job.state.is_final();
-        if waits && self.began.elapsed() >= WAIT_SHOWN {
+        if waits && (self.began.elapsed() >= WAIT_SHOWN || is_held_up(&job.reason)) {
             format!("{}, {}", tasks(job), job.reason)
         } else {
             tasks(job)

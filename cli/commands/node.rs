@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use comfy_table::{Cell, Color};
 use serde_json::json;
 use vivat_client::enrolment::MemberView;
 use vivat_client::{LeaderClient, NodeView};
@@ -10,17 +11,17 @@ use vivat_shared::ids::WorkerId;
 use vivat_shared::shown::shown;
 use vivat_shared::view::WorkerState;
 use vivat_view::failure::{Failure, exit};
-use vivat_view::format;
 use vivat_view::node::{Node, held};
 use vivat_view::quantity::{ByteSize, TimeSpan};
 use vivat_view::worker_names::{IDENTITY_PREFIX, find, label_of, namesake};
+use vivat_view::{format, health};
 
 use crate::app::App;
 use crate::app::table::{Column, facts, number, or_dash, state, text};
 use crate::args::cluster::NodeCommand;
 use crate::process::signals::wait_within;
 
-const COLUMNS: &[Column<NodeView>] = &[
+const COLUMNS: [Column<NodeView>; 13] = [
     Column::Usual("WORKER", |it| text(it.worker.worker_id)),
     Column::Usual("NAME", |it| or_dash(Some(&it.name))),
     Column::Usual("STATE", |it| state(it.worker.state.word())),
@@ -54,7 +55,12 @@ pub async fn node(app: &App, command: NodeCommand) -> Result<(), Failure> {
     match command {
         NodeCommand::List => {
             let nodes = client.list_workers().await?;
-            app.list(&nodes, Node::new, COLUMNS, "no workers are registered")
+            let mut columns = Vec::from(COLUMNS);
+            // The column is the last one, so that scripts find the others in their places.
+            if nodes.iter().any(|node| node.worker.health.is_some()) {
+                columns.push(Column::Usual("HEALTH", health_cell));
+            }
+            app.list(&nodes, Node::new, &columns, "no workers are registered")
         }
         NodeCommand::Show(worker) => {
             let view = named(app, &client, &worker.worker).await?;
@@ -284,6 +290,14 @@ async fn await_empty(
             let message = format!("{called} is still needed after {limit}: {noted}");
             Err(Failure::timeout(message).hint(goes_on))
         })
+}
+
+fn health_cell(node: &NodeView) -> Cell {
+    let worker = &node.worker;
+    match &worker.health {
+        Some(record) => text(shown(&health::in_short(record))).fg(Color::Yellow),
+        None => or_dash(worker.state.is_connected().then_some(health::HEALTHY)),
+    }
 }
 
 /// Returns how much of its disk space for blocks a worker uses, or nothing if it has not reported

@@ -16,14 +16,15 @@ use vivat_view::node::Node;
 use vivat_view::progress::{in_list, maps_and_reduces};
 use vivat_view::quantity::TimeSpan;
 use vivat_view::stages::is_staged;
-use vivat_view::{format, worker_names};
+use vivat_view::{format, health, worker_names};
 
 use crate::app::App;
 use crate::app::screen::Screen;
 use crate::args::ui::TopArgs;
 use crate::process::signals::Interrupt;
 
-/// Maximum number of workers that are listed. Busy workers come first.
+/// Maximum number of workers that are listed, unless more have a health record. Those come first,
+/// and then busy ones.
 const WORKERS_MAX: usize = 16;
 /// How long to wait for a leader before the screen says that there is none.
 const BUDGET: Duration = Duration::from_millis(500);
@@ -108,6 +109,7 @@ impl Frame {
         let mut nodes = nodes?;
         nodes.sort_by_key(|node| {
             (
+                node.worker.health.is_none(),
                 !node.worker.state.is_connected(),
                 std::cmp::Reverse(node.worker.busy),
                 node.worker.worker_id,
@@ -147,11 +149,15 @@ impl Frame {
             "{:<12} {:<20} {:<9} {:>9}  HELD BACK BY",
             "WORKER", "NAME", "STATE", "BUSY"
         ));
-        for node in self.nodes.iter().take(WORKERS_MAX) {
+        let healthy_from = self
+            .nodes
+            .partition_point(|node| node.worker.health.is_some());
+        let listed_max = WORKERS_MAX.max(healthy_from);
+        for node in self.nodes.iter().take(listed_max) {
             line(of_node(node));
         }
-        if self.nodes.len() > WORKERS_MAX {
-            line(format!("and {} more", self.nodes.len() - WORKERS_MAX));
+        if self.nodes.len() > listed_max {
+            line(format!("and {} more", self.nodes.len() - listed_max));
         }
         line(String::new());
         line(format!(
@@ -170,9 +176,10 @@ impl Frame {
 fn of_node(node: &NodeView) -> String {
     let worker = &node.worker;
     let busy = format!("{}/{}", worker.busy, worker.slots);
-    let remark = match format::loss(node) {
-        Some(loss) => format!("{} {}", worker.state.word(), shown(&loss)),
-        None => node.held_by.map_or("", |limit| limit.word()).to_owned(),
+    let remark = match (format::loss(node), &worker.health) {
+        (Some(loss), _) => format!("{} {}", worker.state.word(), shown(&loss)),
+        (None, Some(record)) => shown(&health::in_short(record)).into_owned(),
+        (None, None) => node.held_by.map_or("", |limit| limit.word()).to_owned(),
     };
     format!(
         "{:<12} {} {:<9} {busy:>9}  {remark}",

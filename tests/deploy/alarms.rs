@@ -2,6 +2,7 @@
 //! the runbook explains each alarm.
 
 use regex::Regex;
+use vivat_shared::health::HealthStatus;
 
 use crate::read;
 
@@ -31,6 +32,28 @@ fn alarms_dashboard_and_autoscaler_rest_on_metrics_that_masters_tell() {
                 || source.contains(&format!("\"{}\"", name.trim_end_matches("_total")));
             assert!(is_known, "{file}: no metric {name}");
         }
+    }
+}
+
+#[test]
+fn alarm_on_health_names_worker_and_cause_unless_the_worker_is_on_trial() {
+    let alarms = read(ALARMS);
+    let alarm = alarms
+        .split("- alert: ")
+        .find(|alarm| alarm.starts_with("VivatWorkerUnhealthy"))
+        .expect("there is such an alarm");
+    assert!(alarm.contains("by (cluster, namespace, worker, cause)"));
+    assert!(alarm.contains("$labels.worker") && alarm.contains("$labels.cause"));
+    assert!(read("docs/metrics.md").contains("_workers_unhealthy{worker,status,cause}`"));
+
+    let chosen = found(r#"_workers_unhealthy\{status=~"([^"]*)""#, alarm);
+    for status in [
+        HealthStatus::Impaired,
+        HealthStatus::Unhealthy,
+        HealthStatus::OnTrial,
+    ] {
+        let fires = chosen[0].split('|').any(|word| word == status.word());
+        assert_eq!(fires, status.needs_attention(), "{status:?}");
     }
 }
 

@@ -98,6 +98,20 @@ fn life_does_not_hang_on_a_majority_and_readiness_does() {
     }
 }
 
+/// `vivat health` fails without a leader, and for a broken disk. A restart would mend neither.
+#[test]
+fn only_a_closed_port_restarts_a_worker() {
+    for (name, rendered) in overlays() {
+        let set = &rendered.one("StatefulSet", "vivat-worker")["spec"];
+        let container = &set["template"]["spec"]["containers"][0];
+        for probe in ["startupProbe", "livenessProbe"] {
+            assert_eq!(container[probe]["tcpSocket"]["port"], "data", "{name}");
+        }
+        let readiness = &container["readinessProbe"]["exec"]["command"];
+        assert_eq!(*readiness, json!(["/vivat", "health"]), "{name}");
+    }
+}
+
 #[test]
 fn one_master_at_a_time_may_be_taken_away() {
     for (name, rendered) in overlays() {

@@ -6,14 +6,16 @@
 //!
 //! The command exits with 5 (try again later) if fewer than two masters respond, if a responding
 //! master does not follow the leader, or if one is so new or so far behind that it shares no index
-//! with the others.
+//! with the others. It names workers that are not healthy, but they do not change the exit code.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use vivat_client::{ClusterView, MasterView};
+use vivat_client::{ClusterView, MasterView, NodeView};
+use vivat_shared::shown::shown;
 use vivat_view::failure::{Failure, exit};
+use vivat_view::health::unhealthy;
 
 use crate::app::App;
 use crate::app::table::{TextTable, number, state, text};
@@ -45,15 +47,24 @@ pub fn is_comparable(view: &ClusterView) -> bool {
     compare(&view.masters) != Comparison::Apart
 }
 
-/// Compares the masters and prints the result.
-pub fn check(app: &App, view: &ClusterView) -> Result<(), Failure> {
+/// Compares the masters and prints the result. `nodes` is `None` if no leader has listed them.
+pub fn check(app: &App, view: &ClusterView, nodes: Option<&[NodeView]>) -> Result<(), Failure> {
+    let result = check_masters(app, view, nodes);
+    for worker in unhealthy(nodes.unwrap_or_default()) {
+        app.footnote(&shown(&worker.text));
+    }
+    cluster::note_unknown_health(app, view, nodes);
+    result
+}
+
+fn check_masters(app: &App, view: &ClusterView, nodes: Option<&[NodeView]>) -> Result<(), Failure> {
     let (index, equal) = match compare(&view.masters) {
         Comparison::Equal(index) => (index, true),
         Comparison::Different(index) => (index, false),
         Comparison::TooFew(count) => return Err(too_few(count, view.masters.len())),
         Comparison::Apart => return Err(apart()),
     };
-    print(app, view, index, equal)?;
+    print(app, view, nodes, index, equal)?;
     if equal {
         for master in view.masters.iter().filter(|master| !master.reachable) {
             app.note(&format!(
@@ -108,9 +119,19 @@ fn compare(masters: &[MasterView]) -> Comparison {
     }
 }
 
-fn print(app: &App, view: &ClusterView, index: u64, equal: bool) -> Result<(), Failure> {
+fn print(
+    app: &App,
+    view: &ClusterView,
+    nodes: Option<&[NodeView]>,
+    index: u64,
+    equal: bool,
+) -> Result<(), Failure> {
     match app.print {
-        Print::Json | Print::Ndjson => app.json(&comparison(view, index, equal)),
+        Print::Json | Print::Ndjson => {
+            let mut json = comparison(view, index, equal);
+            json["unhealthy_workers"] = json!(nodes.map(unhealthy));
+            app.json(&json)
+        }
         Print::Name => app.data(if equal { "equal\n" } else { "different\n" }),
         Print::Table | Print::Wide => {
             let mut sheet = TextTable::new(app, &["SEAT", "ROLE", "APPLIED", "HASH AT", "HASH"]);

@@ -10,12 +10,13 @@ mod members;
 mod snapshot;
 
 use serde_json::json;
-use vivat_client::{ClusterView, MasterView};
+use vivat_client::{ClusterView, MasterView, NodeView};
 use vivat_identity::Credential;
 use vivat_view::cluster::{
     Cluster, level, not_stored, status, unstored, why_no_leader, why_not_following,
 };
 use vivat_view::failure::Failure;
+use vivat_view::health::{unhealthy, workers_if_quick};
 
 use crate::app::App;
 use crate::app::table::{Column, facts, number, state, text};
@@ -61,12 +62,16 @@ pub async fn cluster(app: &App, command: ClusterCommand) -> Result<(), Failure> 
         ClusterCommand::Status => {
             let client = app.client()?;
             let view = status(&client).await?;
-            print_status(app, &view)?;
-            // Skip this extra call for scripts: they poll often, and the metrics have the same
-            // data.
-            if !app.print.is_json()
-                && let Some(jobs) = unstored(&client, &view).await
-            {
+            // Skip the extra calls for scripts: they poll often, also during elections, and the
+            // metrics have the same data.
+            if app.print.is_json() {
+                return print_status(app, &view, &[]);
+            }
+            let (nodes, unstored) =
+                tokio::join!(workers_if_quick(&client, &view), unstored(&client, &view));
+            print_status(app, &view, nodes.as_deref().unwrap_or_default())?;
+            note_unknown_health(app, &view, nodes.as_deref());
+            if let Some(jobs) = unstored {
                 app.note(&not_stored(&jobs));
             }
             Ok(())
@@ -84,7 +89,8 @@ pub async fn cluster(app: &App, command: ClusterCommand) -> Result<(), Failure> 
                 tokio::time::sleep(check::PAUSE).await;
                 masters = view(app).await?;
             }
-            check::check(app, &masters)
+            let nodes = workers_if_quick(&app.client()?, &masters).await;
+            check::check(app, &masters, nodes.as_deref())
         }
         ClusterCommand::Replace(args) => masters::replace(app, args).await,
         ClusterCommand::Add(args) => masters::add(app, args).await,
@@ -102,7 +108,7 @@ async fn view(app: &App) -> Result<ClusterView, Failure> {
     status(&app.client()?).await
 }
 
-fn print_status(app: &App, view: &ClusterView) -> Result<(), Failure> {
+fn print_status(app: &App, view: &ClusterView, nodes: &[NodeView]) -> Result<(), Failure> {
     let own = app
         .identity
         .as_deref()
@@ -119,13 +125,16 @@ fn print_status(app: &App, view: &ClusterView) -> Result<(), Failure> {
     let leader = leader.as_deref().unwrap_or("none");
     let why = why_no_leader(view).map_or_else(String::new, |why| format!(": {why}"));
     let id = &view.cluster_id;
-    let lines = vec![
+    let mut lines = vec![
         ("cluster", format!("{id}{}", expiry.unwrap_or_default())),
         ("leader", format!("{leader}, term {}{why}", view.term)),
         ("level", level(view)),
         ("workers", cluster.workers.to_string()),
-        ("jobs", cluster.jobs.to_string()),
     ];
+    for worker in unhealthy(nodes) {
+        lines.push(("health", worker.text));
+    }
+    lines.push(("jobs", cluster.jobs.to_string()));
     app.show(&json, id, &(facts(lines, 9) + "\n"))?;
     match app.print {
         Print::Table | Print::Wide => members(app, view),
@@ -154,6 +163,13 @@ fn members(app: &App, view: &ClusterView) -> Result<(), Failure> {
         app.footnote(&format!("seat {seat}: {text}"));
     }
     Ok(())
+}
+
+/// Says so if a leader has not listed the workers. Silence would look as if all were healthy.
+fn note_unknown_health(app: &App, view: &ClusterView, nodes: Option<&[NodeView]>) {
+    if view.leader_seat.is_some() && nodes.is_none() {
+        app.footnote("the leader has not told the health of the workers: see `vivat node list`");
+    }
 }
 
 /// Prints which masters do not follow, for how long, and why.

@@ -22,6 +22,7 @@ use vivat_shared::ids::JobId;
 use vivat_shared::shown::shown;
 use vivat_shared::view::{JobState, WaitReason};
 use vivat_view::failure::Failure;
+use vivat_view::health::{is_held_up, tells_of_delay};
 use vivat_view::worker_names::{self, WorkerNames};
 
 use crate::app::App;
@@ -70,7 +71,7 @@ pub async fn job(app: &App, command: JobCommand, given: &FlagSources<'_>) -> Res
 }
 
 async fn why(app: &App, client: &LeaderClient, job: JobId) -> Result<(), Failure> {
-    let explanation = client.explain_job(job).await?;
+    let mut explanation = client.explain_job(job).await?;
     if app.print.is_json() {
         let workers = worker_names::mentioned(explanation.lines.iter().map(String::as_str));
         let names = match workers.is_empty() {
@@ -85,8 +86,14 @@ async fn why(app: &App, client: &LeaderClient, job: JobId) -> Result<(), Failure
         }));
     }
     if explanation.reason.is_empty() {
-        let state = client.get_job(job).await?.state;
-        return app.data(&format!("{job} is not waiting{}\n", ended(job, state)));
+        let view = client.get_job(job).await?;
+        if view.state.is_final() {
+            return app.data(&format!("{job} is not waiting{}\n", ended(job, view.state)));
+        }
+        // The wait may have begun between the two calls.
+        if is_held_up(&view.reason) {
+            explanation.reason = view.reason;
+        }
     }
     let names = worker_names::fetch(client).await;
     app.data(&waiting(job, &explanation, &names))
@@ -102,10 +109,17 @@ fn ended(job: JobId, state: JobState) -> String {
     }
 }
 
-/// Says why a job waits, and what to do. Escapes the text, because parts of it come from the job's
-/// owner.
+/// Says why a job that has not ended waits, and what to do. A job without a reason gets its lines,
+/// too: they name silent commands and unhealthy workers. Escapes the text, because parts of it come
+/// from the job's owner.
 fn waiting(job: JobId, why: &Explanation, names: &WorkerNames) -> String {
-    let mut text = format!("{job} is waiting: {}\n", shown(&why.reason));
+    let mut text = if !why.reason.is_empty() {
+        format!("{job} is waiting: {}\n", shown(&why.reason))
+    } else if why.lines.iter().any(|line| tells_of_delay(line)) {
+        format!("{job} is running, but some of its work shows no progress\n")
+    } else {
+        format!("{job} is not waiting\n")
+    };
     for line in &why.lines {
         let line = worker_names::in_text(line, names);
         text.push_str(&format!("  {}\n", shown(&line)));
@@ -155,6 +169,32 @@ mod tests {
         let expected = "job-1 is waiting: no-worker\n  \
                         of those on the job's machine (\\u{1b}[2J): 0\n";
         assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn job_with_a_still_attempt_or_an_absent_store_is_never_called_not_waiting() {
+        let says = |reason: &str, line: &str| {
+            let why = Explanation {
+                reason: reason.to_owned(),
+                lines: vec![line.to_owned()],
+            };
+            waiting(JobId(1), &why, &WorkerNames::new())
+        };
+        let store = "store s3://lake: 503 SlowDown";
+        let stalled = "job-1.0.0.plan-0.1 on worker-1 has made no progress for 45 s";
+        for (reason, line) in [
+            (WaitReason::StoreAway.word(), store),
+            (WaitReason::Stalled.word(), stalled),
+            ("WAITING_FOR_A_LATER_RELEASE", "next task: job-1.0.0.map-0"),
+            ("", store),
+            ("", stalled),
+        ] {
+            let text = says(reason, line);
+            assert!(text.contains(reason) && text.contains(line), "{text}");
+            assert!(!text.contains("not waiting"), "{text}");
+        }
+        let text = says("", "a worker has room");
+        assert_eq!(text, "job-1 is not waiting\n  a worker has room\n");
     }
 
     #[test]

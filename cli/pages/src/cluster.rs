@@ -10,10 +10,10 @@ use vivat_shared::timeline::Election;
 use vivat_shared::view::WorkerLimit;
 use vivat_view::cluster::{Cluster, level, status, why_not_following};
 use vivat_view::failure::Failure;
-use vivat_view::format;
 use vivat_view::node::Node;
 use vivat_view::quantity::{ByteSize, TimeSpan};
 use vivat_view::worker_names::label_of;
+use vivat_view::{format, health};
 
 use super::Page;
 use super::address::Address;
@@ -169,9 +169,12 @@ fn worker(node: &NodeView) -> Markup {
             th scope="row" {
                 a href={ "/workers/" (worker.worker_id) } { (text(&label_of(node))) }
             }
-            td {
+            td.prose[worker.health.is_some()] {
                 (state(worker.state.word()))
                 @if node.drain.may_go { ", can be stopped" }
+                @if let Some(record) = &worker.health {
+                    " " (state(record.status.word())) " " (text(&health::reason(record)))
+                }
             }
             td.number { (worker.busy) " of " (worker.slots) }
             td { (text(format::host_name(node))) }
@@ -209,8 +212,9 @@ fn elections(elections: &[Election]) -> Markup {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use vivat_client::DrainView;
+    use vivat_shared::health::{Health, HealthCause, HealthStatus};
     use vivat_shared::ids::{Epoch, WorkerId};
     use vivat_shared::job::HostIdentity;
     use vivat_shared::view::{WorkerState, WorkerView};
@@ -231,6 +235,7 @@ mod tests {
                 score: 0,
                 labels: std::collections::BTreeMap::new(),
                 reason: String::new(),
+                health: None,
             },
             host: HostIdentity(String::new()),
             drain: DrainView::default(),
@@ -240,6 +245,24 @@ mod tests {
             lost_at_ms: None,
             secrets: Arc::default(),
         }
+    }
+
+    /// Returns a worker whose disk is read-only.
+    pub(crate) fn node_with(id: u32, status: HealthStatus) -> NodeView {
+        let mut node = node(id, 0);
+        node.worker.health = Some(Health {
+            status,
+            cause: HealthCause::Disk,
+            reason: "its disk is read-only".to_owned(),
+            since_ms: 1_000,
+        });
+        node
+    }
+
+    #[test]
+    fn row_of_an_unhealthy_worker_has_the_reason() {
+        let row = worker(&node_with(1, HealthStatus::Unhealthy)).into_string();
+        assert!(row.contains(">unhealthy</span> its disk is read-only"));
     }
 
     fn shown(heard_ms: u64, from: usize) -> String {

@@ -8,14 +8,14 @@ use vivat_view::cluster::{newest_jobs, not_stored, running_first, why_no_leader}
 use vivat_view::format::{self, now_ms};
 use vivat_view::progress::{Position, WHOLE, pace, share};
 use vivat_view::quantity::counted;
-use vivat_view::{failed_inputs, worker_names};
+use vivat_view::{failed_inputs, health, worker_names};
 
 use super::frame::{card, job_state, statement, text};
 use super::site::Site;
 use super::usage;
 
 const JOBS_MAX: u32 = 6;
-/// So many failed jobs are named, and so many workers.
+/// So many failed jobs are named, so many that are held up, and so many workers.
 const NAMED_MAX: u32 = 3;
 /// For how long a failed job or a lost worker needs attention.
 const RECENT_MS: u64 = 3_600_000;
@@ -37,16 +37,18 @@ impl Overview {
             return overview;
         }
         let client = site.client();
-        let (jobs, failed, partial, datasets, usage) = tokio::join!(
+        let (jobs, failed, partial, held_up, datasets, usage) = tokio::join!(
             running_first(client, JOBS_MAX),
             newest_jobs(client, &[JobState::Failed], NAMED_MAX),
             client.jobs_with_failed_inputs(NAMED_MAX),
+            site.held_up_jobs(),
             site.datasets(),
             client.usage(None)
         );
         overview.usage = usage.unwrap_or_default();
         overview.check_members(view, nodes);
-        let (Ok(jobs), Ok(failed), Ok(partial), Ok(datasets)) = (jobs, failed, partial, datasets)
+        let (Ok(jobs), Ok(failed), Ok(partial), Ok(held_up), Ok(datasets)) =
+            (jobs, failed, partial, held_up, datasets)
         else {
             overview.note("/jobs", "The leader did not answer in time".to_owned());
             return overview;
@@ -64,23 +66,38 @@ impl Overview {
         if let Some(unstored) = &jobs.unstored {
             overview.note("/jobs", not_stored(unstored));
         }
-        for job in jobs
-            .jobs
+        overview.check_active_jobs(&jobs.jobs, &held_up);
+        for job in failed.jobs.iter().chain(&partial) {
+            overview.check_job(job);
+        }
+        overview.jobs = jobs.jobs;
+        overview
+    }
+
+    /// Checks the jobs that the page lists, and older ones that are held up.
+    fn check_active_jobs(&mut self, listed: &[JobView], held_up: &[JobView]) {
+        for job in listed.iter().filter(|job| !job.state.is_final()) {
+            self.check_job(job);
+        }
+        let mut others = held_up
             .iter()
-            .filter(|it| !it.state.is_final())
-            .chain(&failed.jobs)
-            .chain(&partial)
-        {
-            let Some(problem) = problem(job) else {
-                continue;
-            };
-            overview.note(
+            .filter(|job| listed.iter().all(|other| other.job_id != job.job_id));
+        for job in others.by_ref().take(NAMED_MAX as usize) {
+            self.check_job(job);
+        }
+        if let more @ 1.. = others.count() as u64 {
+            let jobs = counted(more, "more job");
+            self.note("/jobs?state=running", format!("{jobs} held up"));
+        }
+    }
+
+    fn check_job(&mut self, job: &JobView) {
+        if let Some(problem) = problem(job) {
+            self.note(
                 &format!("/jobs/{}", job.job_id),
                 format!("{} ({}) {problem}", job.job_id, job.name),
             );
         }
-        overview.jobs = jobs.jobs;
-        overview
     }
 
     fn note(&mut self, address: &str, problem: String) {
@@ -100,17 +117,21 @@ impl Overview {
         }
         if view.workers_live == 0 {
             self.note("#workers", "No worker takes work".to_owned());
+        } else if nodes.is_empty() {
+            let problem = "The leader has not listed the workers yet";
+            self.note("#workers", problem.to_owned());
         }
-        let problem = |node: &NodeView| match node.worker.state {
-            WorkerState::Lost if node.lost_for_ms? < RECENT_MS => {
-                Some(format!("was lost {}", format::loss(node)?))
-            }
-            WorkerState::Live if node.held_by == Some(WorkerLimit::FullDisk) => {
-                Some("has a full disk".to_owned())
-            }
-            _ => None,
-        };
-        let mut workers = nodes.iter().filter_map(|node| Some((node, problem(node)?)));
+        self.check_workers(nodes);
+    }
+
+    fn check_workers(&mut self, nodes: &[NodeView]) {
+        let mut workers: Vec<_> = nodes
+            .iter()
+            .filter_map(|node| Some((node, worker_problem(node)?)))
+            .collect();
+        // Workers that were lost some time ago must not hide one that fails now.
+        workers.sort_by_key(|(node, _)| !health::needs_attention(&node.worker));
+        let mut workers = workers.into_iter();
         for (node, problem) in workers.by_ref().take(NAMED_MAX as usize) {
             self.note(
                 &format!("/workers/{}", node.worker.worker_id),
@@ -165,16 +186,31 @@ impl Overview {
     }
 }
 
+/// Says why a worker needs attention, if it does.
+fn worker_problem(node: &NodeView) -> Option<String> {
+    if let Some(record) = &node.worker.health
+        && record.status.needs_attention()
+    {
+        return Some(format!("is {}", health::describe(record)));
+    }
+    match node.worker.state {
+        WorkerState::Lost if node.lost_for_ms? < RECENT_MS => {
+            Some(format!("was lost {}", format::loss(node)?))
+        }
+        WorkerState::Live if node.held_by == Some(WorkerLimit::FullDisk) => {
+            Some("has a full disk".to_owned())
+        }
+        WorkerState::Live | WorkerState::Draining | WorkerState::Lost | WorkerState::Stopped => {
+            None
+        }
+    }
+}
+
 /// Says why a job that has not simply succeeded needs attention, if it does.
 fn problem(job: &JobView) -> Option<String> {
     let failed = failed_inputs::summary(job);
     let Some(at_ms) = job.finished_at_ms else {
-        return match WaitReason::of_word(&job.reason) {
-            Some(reason) if reason != WaitReason::SlotsBusy => {
-                Some(format!("waits: {}", reason.word()))
-            }
-            Some(_) | None => Some(format!("runs, but {}", failed?)),
-        };
+        return wait_problem(&job.reason).or_else(|| Some(format!("runs, but {}", failed?)));
     };
     if now_ms().saturating_sub(at_ms) >= RECENT_MS {
         return None;
@@ -184,6 +220,12 @@ fn problem(job: &JobView) -> Option<String> {
         Some(failed) => format!("{ended}, but {failed}"),
         None => ended,
     })
+}
+
+/// Says what a job waits for, unless that is only a slot. A reason of a later release counts, too.
+fn wait_problem(reason: &str) -> Option<String> {
+    let is_usual = reason.is_empty() || reason == WaitReason::SlotsBusy.word();
+    (!is_usual).then(|| format!("waits: {reason}"))
 }
 
 fn job(job: &JobView) -> Markup {
@@ -214,5 +256,53 @@ fn job(job: &JobView) -> Markup {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use vivat_shared::health::HealthStatus;
+
+    use super::*;
+    use crate::cluster::tests::node_with;
+
+    fn problems(nodes: &[NodeView]) -> Vec<(String, String)> {
+        let mut overview = Overview::default();
+        overview.check_workers(nodes);
+        overview.problems
+    }
+
+    #[test]
+    fn worker_needs_attention_until_it_is_on_trial() {
+        for status in [HealthStatus::Impaired, HealthStatus::Unhealthy] {
+            let (address, text) = problems(&[node_with(7, status)]).remove(0);
+            assert_eq!(address, "/workers/worker-7");
+            assert!(text.starts_with("machine-7 (worker-7) is "), "{text}");
+            assert!(text.ends_with(": its disk is read-only"), "{text}");
+        }
+        assert!(problems(&[node_with(7, HealthStatus::OnTrial)]).is_empty());
+    }
+
+    #[test]
+    fn lost_workers_do_not_hide_an_unhealthy_one() {
+        let mut nodes = Vec::from_iter((1..=5).map(|id| node_with(id, HealthStatus::Unhealthy)));
+        for node in &mut nodes[..4] {
+            node.worker.health = None;
+            node.worker.state = WorkerState::Lost;
+            node.lost_for_ms = Some(1_000);
+        }
+        let problems = problems(&nodes);
+        assert_eq!(problems[0].0, "/workers/worker-5");
+        assert_eq!(problems[3].1, "2 more workers");
+    }
+
+    #[test]
+    fn every_wait_but_that_for_a_slot_needs_attention() {
+        for reason in WaitReason::ALL {
+            let is_usual = reason == WaitReason::SlotsBusy;
+            assert_eq!(wait_problem(reason.word()).is_none(), is_usual);
+        }
+        assert!(wait_problem("WAITING_FOR_A_LATER_RELEASE").is_some());
+        assert_eq!(wait_problem(""), None);
     }
 }

@@ -14,9 +14,11 @@ use vivat_client::{ClientOptions, LeaderClient, NodeView};
 use vivat_shared::activity::JobSummary;
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::{DatasetId, JobId};
+use vivat_shared::job_query::JobQuery;
 use vivat_shared::logs::LogEntry;
-use vivat_shared::view::JobView;
+use vivat_shared::view::{JobState, JobView};
 use vivat_view::failure::Failure;
+use vivat_view::health::is_held_up;
 
 use super::contents::Contents;
 use super::recent::{Recent, RecentByKey};
@@ -38,6 +40,8 @@ const FAILURE_FOR: Duration = Duration::from_millis(100);
 /// Cache time per entry of a list, because long lists are expensive: the leader counts the copies
 /// of every dataset's blocks, and every page needs the list of workers.
 const SHARED_FOR_ENTRY: Duration = Duration::from_millis(1);
+/// A job counts as so many entries of a list, because the leader works out why each one waits.
+const ENTRIES_PER_JOB: usize = 10;
 /// How long a job's log entries are cached. During that time only newer entries are fetched.
 const LOGS_FOR: Duration = Duration::from_secs(60);
 /// Maximum number of jobs whose log entries are cached, at up to about 200 KB per job.
@@ -51,10 +55,14 @@ const SUMMARY_FOR_MAX: Duration = Duration::from_secs(60);
 const CONTENTS_FOR: Duration = Duration::from_secs(60);
 /// The same if they could not be read. That may end with an election.
 const UNREAD_CONTENTS_FOR: Duration = Duration::from_secs(5);
+/// How many running jobs are searched for those that are held up. The oldest are searched, because
+/// a job that stands still becomes one of them.
+const SEARCHED_JOBS_MAX: u32 = 1_000;
 
 /// A job, and whether it had ended.
 type SummaryKey = (JobId, bool);
 type Summary = Result<Arc<JobSummary>, Failure>;
+type Jobs = Result<Arc<Vec<JobView>>, Failure>;
 type Datasets = Result<Arc<Vec<DatasetView>>, Failure>;
 
 /// The cached log entries of a job.
@@ -84,6 +92,7 @@ struct Shared {
     applied_index: watch::Sender<u64>,
     nodes: Recent<Arc<Vec<NodeView>>>,
     datasets: Recent<Datasets>,
+    held_up: Recent<Jobs>,
     summaries: RecentByKey<SummaryKey, Summary>,
     /// By job, and by when it has ended.
     failed_inputs: RecentByKey<(JobId, Option<u64>), Arc<Vec<FailedInput>>>,
@@ -118,6 +127,7 @@ impl Site {
             applied_index: watch::Sender::new(0),
             nodes: Recent::new(),
             datasets: Recent::new(),
+            held_up: Recent::new(),
             summaries: RecentByKey::new(),
             failed_inputs: RecentByKey::new(),
             contents: RecentByKey::new(),
@@ -189,6 +199,28 @@ impl Site {
             }
         };
         self.0.datasets.get(ask).await
+    }
+
+    /// Returns the jobs that wait for a store or for stalled attempts, the oldest first. If many
+    /// jobs run, the answer may be some seconds old.
+    pub async fn held_up_jobs(&self) -> Jobs {
+        let ask = async {
+            let mut query = JobQuery {
+                ascending: true,
+                limit: SEARCHED_JOBS_MAX,
+                ..JobQuery::default()
+            };
+            query.filter.states = vec![JobState::Running];
+            match self.0.client.find_jobs(&query).await {
+                Ok(mut page) => {
+                    let good_for = shared_for(page.jobs.len() * ENTRIES_PER_JOB);
+                    page.jobs.retain(|job| is_held_up(&job.reason));
+                    (Ok(Arc::new(page.jobs)), good_for)
+                }
+                Err(error) => (Err(Failure::from(error)), FAILURE_FOR),
+            }
+        };
+        self.0.held_up.get(ask).await
     }
 
     /// Returns how a job used its workers. If the job is large and has not ended, the answer may be

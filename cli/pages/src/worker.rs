@@ -6,7 +6,7 @@ use vivat_client::{NodeView, Usage, UsageSample};
 use vivat_view::failure::Failure;
 use vivat_view::node::Node;
 use vivat_view::quantity::ByteSize;
-use vivat_view::{format, worker_names};
+use vivat_view::{format, health, worker_names};
 
 use super::Page;
 use super::frame::{card, state, text};
@@ -61,6 +61,7 @@ fn body(node: &NodeView, usage: &Usage) -> Markup {
         @if let Some(loss) = format::loss(node) {
             p.warning { "It was " (worker.state.word()) " " (text(&loss)) }
         }
+        (health_warning(node))
         div.row {
             (slots(usage, worker.slots))
             (figure("Processors", usage, 100, " %", |it| it.processor_percent))
@@ -76,6 +77,19 @@ fn body(node: &NodeView, usage: &Usage) -> Markup {
                 }
             }))
             (card("Machine", &machine(node, usage)))
+        }
+    }
+}
+
+/// Names a worker that has a health record, with the reason and what to do.
+pub fn health_warning(node: &NodeView) -> Markup {
+    html! {
+        @if let Some(record) = &node.worker.health {
+            p.warning {
+                (text(&worker_names::label_of(node))) " is " (text(&health::describe(record)))
+                br;
+                "Hint: " (health::hint(record))
+            }
         }
     }
 }

@@ -6,19 +6,24 @@ use serde::Serialize;
 use vivat_shared::commands::SERVES;
 use vivat_shared::details::{
     AbsentColumn, Details, DialectRemark, DroppedCounters, FirstLoad, GoneFiles, HiddenNames,
-    HiddenObjects, Inputs, LoadFiles, NewColumn, NewTable, OutdatedResults, ReplacedInputs,
-    RetypedColumn, SkippedOutput, UndeletedFiles, UnguardedOutput, UnguardedTable, WaitingFiles,
-    WidenedColumn, WrittenFiles,
+    HiddenObjects, Inputs, LoadFiles, NewColumn, NewTable, OutdatedResults, OverruledWorker,
+    ReplacedInputs, RetypedColumn, SkippedOutput, UndeletedFiles, UnguardedOutput, UnguardedTable,
+    WaitingFiles, WidenedColumn, WrittenFiles,
 };
+use vivat_shared::health::HealthCause;
+use vivat_shared::ids::WorkerId;
 use vivat_shared::job::REDUCERS_DEFAULT;
 use vivat_shared::shown::shown;
 use vivat_shared::table_output::new_files;
 use vivat_shared::view::{JobState, JobView};
 
 use crate::quantity::{ByteSize, counted};
+use crate::worker_names::{self, WorkerNames};
 
 /// From this size of the input on, the default number of reducers gets a remark.
 const LARGE_INPUT_BYTES: u64 = 16 << 30;
+/// The only kind of remark that mentions workers.
+const OVERRULED_WORKER: &str = "overruled-worker";
 
 /// Something that the user should know about a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -36,6 +41,15 @@ impl Remark {
             text: shown(&text.into()).into_owned(),
         }
     }
+
+    /// Returns the text, with the names of the workers that it mentions.
+    pub fn with_names(&self, names: &WorkerNames) -> String {
+        if self.kind == OVERRULED_WORKER {
+            worker_names::in_text(&self.text, names)
+        } else {
+            self.text.clone()
+        }
+    }
 }
 
 /// Returns the remarks that are not about records and columns of the input.
@@ -43,6 +57,7 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = input_remarks(job);
     remarks.extend(load_remarks(job));
     remarks.extend(source_remarks(job));
+    remarks.extend(job.details.all().map(overruled_worker));
     if job.state == JobState::Succeeded {
         remarks.extend(new_table_remarks(job));
         remarks.extend(overlap_remarks(&job.details));
@@ -80,6 +95,18 @@ fn input_remarks(job: &JobView) -> Vec<Remark> {
         remarks.push(Remark::new("few-reducers", text));
     }
     remarks
+}
+
+/// Says what two workers have seen, and which of them the job has believed.
+fn overruled_worker(overruled: OverruledWorker) -> Remark {
+    let (worker, witness) = (WorkerId(overruled.worker), WorkerId(overruled.witness));
+    let text = format!(
+        "{worker} reported \"{}\", but {witness} had no such problem with the same task. The job \
+         went on without {worker}: {}",
+        overruled.saw,
+        HealthCause::Overruled.hint()
+    );
+    Remark::new(OVERRULED_WORKER, text)
 }
 
 fn load_remarks(job: &JobView) -> Vec<Remark> {

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use vivat_client::{LeaderClient, NodeView};
 use vivat_shared::attempt::counters::{MAP_CPU_US, REDUCE_CPU_US};
 use vivat_shared::commands::{PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL};
+use vivat_shared::details::OverruledWorker;
 use vivat_shared::files::OPEN_FILES_LABEL;
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::settings;
@@ -109,7 +110,11 @@ pub fn granted_of(job: &JobView) -> String {
 /// Fetches the workers' names if any of the jobs mentions a worker.
 pub async fn names_in(client: &LeaderClient, views: &[JobView]) -> WorkerNames {
     let failed_on = |view: &JobView| view.failure.as_ref().and_then(|failure| failure.worker);
-    let names_one = |view: &JobView| !view.statuses.is_empty() || failed_on(view).is_some();
+    let names_one = |view: &JobView| {
+        !view.statuses.is_empty()
+            || failed_on(view).is_some()
+            || view.details.get::<OverruledWorker>().is_some()
+    };
     match views.iter().any(names_one) {
         true => worker_names::fetch(client).await,
         false => WorkerNames::new(),

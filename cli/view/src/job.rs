@@ -34,6 +34,8 @@ use crate::worker_names::{NamedWorker, WorkerNames, in_failure};
 pub struct Job<'a> {
     #[serde(flatten, with = "Stored")]
     view: &'a JobView,
+    #[serde(skip)]
+    names: &'a WorkerNames,
     #[serde(flatten)]
     progress: Progress<'a>,
     /// Why it failed.
@@ -199,6 +201,7 @@ impl<'a> Job<'a> {
         let passed_over = remarks::passed_over(view);
         Self {
             view,
+            names,
             progress: Progress::new(view),
             failure,
             remarks: remarks::all(view, &passed_over),
@@ -271,7 +274,7 @@ impl<'a> Job<'a> {
         lines.extend(
             self.remarks
                 .iter()
-                .map(|remark| ("remark", remark.text.clone())),
+                .map(|remark| ("remark", remark.with_names(self.names))),
         );
         lines.extend(details::dropped_counters(job).map(|text| ("counters", text.to_owned())));
         for it in &self.skipped {

@@ -16,6 +16,7 @@ pub mod details;
 pub mod failed_inputs;
 pub mod failure;
 pub mod format;
+pub mod health;
 pub mod hints;
 pub mod job;
 pub mod job_text;

@@ -18,6 +18,7 @@ use vivat_shared::resources::RESOURCES_LABEL;
 use vivat_shared::settings;
 use vivat_shared::view::{WorkerLimit, WorkerState, WorkerView};
 
+use crate::health::{self, HealthFields};
 use crate::quantity::{ByteSize, TimeSpan};
 use crate::{compat, format};
 
@@ -30,6 +31,7 @@ pub struct Node<'a> {
     release: &'a str,
     has_tables: bool,
     held_by: Option<&'static str>,
+    health: HealthFields<'a>,
     settings: Settings<'a>,
     sandbox: Option<Sandbox<'a>>,
     secrets: &'a SecretsView,
@@ -106,6 +108,7 @@ impl<'a> Node<'a> {
             release: compat::release(&view.worker),
             has_tables: Features::from_labels(&view.worker.labels).has_tables(),
             held_by: view.held_by.map(WorkerLimit::word),
+            health: HealthFields::new(&view.worker),
             secrets: &view.secrets,
             settings: Settings {
                 programs: list(PROGRAMS_LABEL, PROGRAMS_SEPARATOR),
@@ -131,10 +134,13 @@ impl<'a> Node<'a> {
     pub fn facts(&self) -> Vec<(&'static str, String)> {
         let (node, worker) = (self.view, &self.view.worker);
         let heard = worker.last_heartbeat_ms.map(|ms| format!("{ms} ms ago"));
+        let record = worker.health.as_ref();
         let mut lines = vec![
             ("worker", worker.worker_id.to_string()),
             ("name", node.name.clone()),
             ("state", state(node)),
+            ("health", record.map(health::describe).unwrap_or_default()),
+            ("hint", record.map_or("", health::hint).to_owned()),
             ("epoch", worker.epoch.0.to_string()),
             ("address", worker.address.clone()),
             ("pid", worker.pid.to_string()),

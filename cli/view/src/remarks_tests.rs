@@ -3,6 +3,8 @@
 use serde_json::{Value, json};
 use vivat_proto::v1;
 use vivat_shared::attempt::{Counters, counters};
+use vivat_shared::details::OverruledWorker;
+use vivat_shared::ids::WorkerId;
 
 use super::*;
 
@@ -189,4 +191,20 @@ fn default_reducers_get_a_remark_only_over_a_large_input() {
         (job.input_bytes, job.map.total, job.reduce.total) = (input_bytes, 99, reducers);
         assert_eq!(all(&job, &[]).len(), remarks);
     }
+}
+
+#[test]
+fn remark_on_an_overruled_worker_names_both_workers_and_what_was_seen() {
+    let mut job = job(&[], Vec::new());
+    job.details.add(&OverruledWorker {
+        worker: 1,
+        saw: "input not found: /nas/in".to_owned(),
+        witness: 2,
+    });
+    let remarks = all(&job, &[]);
+    assert_eq!(remarks.len(), 1);
+    assert_eq!(remarks[0].kind, "overruled-worker");
+    let text = remarks[0].with_names(&[(WorkerId(2), "attic".to_owned())].into());
+    let begins = "worker-1 reported \"input not found: /nas/in\", but attic (worker-2) had no";
+    assert!(text.starts_with(begins), "{text}");
 }

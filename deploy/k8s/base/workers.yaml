@@ -77,6 +77,8 @@ spec:
               containerPort: 7080
             - name: metrics
               containerPort: 7082
+          # Only a closed port restarts a worker. A restart would not mend other workers or the
+          # masters, so these two probes must not run `vivat health`.
           startupProbe:
             tcpSocket: &live
               port: data
@@ -87,7 +89,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # A worker is ready if it is registered with a leader, and its disk is not full.
+          # A worker is ready if it is registered with a leader, and its disk works and is not full.
           readinessProbe:
             exec:
               command: [/vivat, health]

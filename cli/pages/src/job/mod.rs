@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use maud::{Markup, PreEscaped, html};
 use serde_json::{Value, json};
-use vivat_client::Explanation;
+use vivat_client::{Explanation, NodeView};
 use vivat_shared::activity::JobSummary;
 use vivat_shared::attempt::counters::{group_of, settled};
 use vivat_shared::failed_inputs::FailedInput;
@@ -25,17 +25,20 @@ use vivat_view::quantity::{ByteSize, TimeSpan, counted};
 use vivat_view::stages::{is_staged, other_rounds};
 use vivat_view::timeline::{Attempts, all_runs};
 use vivat_view::worker_names::{self, WorkerNames};
-use vivat_view::{curve, details, format, job_text};
+use vivat_view::{curve, details, format, health, job_text};
 
 use super::address::Address;
 use super::cluster::span;
 use super::frame::{heads, job_state, lines, table, text};
 use super::result::{self, ResultPreview};
 use super::site::Site;
+use super::worker::health_warning;
 use super::{Page, drawing};
 
 /// Maximum number of partitions shown.
 const PARTITIONS_MAX: usize = 32;
+/// Maximum number of unhealthy workers shown.
+const UNHEALTHY_MAX: usize = 8;
 const SLOWEST_IN_JSON: usize = 10;
 
 /// Everything that the page shows.
@@ -47,6 +50,8 @@ pub struct Facts {
     logs: Arc<Vec<LogEntry>>,
     /// Names of workers.
     pub names: WorkerNames,
+    /// The workers with a health record that it has used. Empty if it has ended.
+    unhealthy: Vec<NodeView>,
     /// All attempts, or the slowest if there are many.
     pub attempts: Attempts,
     result: Option<ResultPreview>,
@@ -86,6 +91,7 @@ impl Facts {
         };
         Ok(Self {
             logs: logs?,
+            unhealthy: unhealthy_workers(&job, &summary, &nodes),
             failed,
             job,
             spec,
@@ -98,6 +104,22 @@ impl Facts {
             is_served: true,
         })
     }
+}
+
+fn unhealthy_workers(job: &JobView, summary: &JobSummary, nodes: &[NodeView]) -> Vec<NodeView> {
+    if job.state.is_final() {
+        return Vec::new();
+    }
+    nodes
+        .iter()
+        .filter(|node| node.worker.health.is_some())
+        .filter(|node| {
+            let id = node.worker.worker_id;
+            summary.workers.iter().any(|used| used.worker == id)
+        })
+        .take(UNHEALTHY_MAX)
+        .cloned()
+        .collect()
 }
 
 /// Returns all attempts of a job, or the slowest if there are many.
@@ -141,6 +163,7 @@ fn json(facts: &Facts) -> Value {
     json["failed_inputs"] = json!(facts.failed);
     json["why"] = json!(why);
     json["why_workers"] = json!(worker_names::list(&workers, &facts.names));
+    json["unhealthy_workers"] = json!(health::unhealthy(&facts.unhealthy));
     json
 }
 
@@ -153,6 +176,7 @@ pub fn body(facts: &Facts, address: Option<&Address>) -> Markup {
         (headline(job))
         (steps::statement(job))
         @if let Some(why) = &facts.explanation { (waiting(why, &facts.names)) }
+        @for node in &facts.unhealthy { (health_warning(node)) }
         @if let Some(error) = &shown.failure { (failures::failure(error)) }
         (failures::left_out(facts))
         (steps::picture(job, facts.spec.as_ref()))
@@ -249,7 +273,9 @@ fn progress(facts: &Facts, shown: &Job<'_>) -> Markup {
                 dt { (tasks::link(facts, &shown.stages, status.attempt)) " on " (status.worker) }
                 dd { (text(status.status)) }
             }
-            @for remark in &shown.remarks { dt { "Remark" } dd { (remark.text) } }
+            @for remark in &shown.remarks {
+                dt { "Remark" } dd { (remark.with_names(&facts.names)) }
+            }
         }
     }
 }

@@ -47,6 +47,15 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: A worker sent no heartbeat for ten seconds. Its work is done again elsewhere.
+        # A worker on trial is getting well by itself.
+        - alert: VivatWorkerUnhealthy
+          expr: >-
+            max by (cluster, namespace, worker, cause)
+            (vivat_master_workers_unhealthy{status=~"unhealthy|impaired"}) > 0
+          for: 1m
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $labels.worker }} of {{ $labels.namespace }} is connected, but not healthy ({{ $labels.cause }}). `vivat node show {{ $labels.worker }}` says why."
         - alert: VivatNoWorkers
           expr: >-
             max by (cluster, namespace) (vivat_master_workers{state="live"}) == 0
