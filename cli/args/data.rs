@@ -8,7 +8,7 @@ use vivat_shared::identity::Name;
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::Layout;
 use vivat_shared::sharing::SharedWith;
-use vivat_view::quantity::ByteSize;
+use vivat_view::quantity::{ByteSize, TimeSpan};
 
 use super::job::ResultFormat;
 use super::reading::{FormatArg, formats};
@@ -20,7 +20,15 @@ const BLOCK_BYTES_MAX: u64 = 256 * 1024 * 1024;
 #[derive(Debug, Subcommand)]
 pub enum DataCommand {
     #[command(about = "Put files into the cluster as a dataset")]
-    Put(PutArgs),
+    Put {
+        /// The dataset and its sources.
+        #[command(flatten)]
+        args: PutArgs,
+        /// How long to wait for an object store or a web server that is away; 0: fail at once
+        /// [default: 15m]
+        #[arg(long, value_name = "TIME")]
+        outage_wait: Option<TimeSpan>,
+    },
     /// Fetch a dataset: a file if it came from one source, else a directory
     #[command(after_help = "Examples:\n  vivat data get books here/books\n  \
         vivat data get regions regions.parquet --output-format parquet\n\n\

@@ -148,6 +148,11 @@ pub struct JobArgs {
     #[arg(long, value_name = "TIME")]
     #[serde(alias = "job_timeout", deserialize_with = "scalar::<TimeSpan, _, _>")]
     pub job_timeout: Option<TimeSpan>,
+    /// How long to wait for an object store or a web server that is away; 0: fail at once
+    /// [default: 15m]
+    #[arg(long, value_name = "TIME")]
+    #[serde(alias = "outage_wait", deserialize_with = "scalar::<TimeSpan, _, _>")]
+    pub outage_wait: Option<TimeSpan>,
     /// Notify when the job ends, at least once: a URL gets a POST; a command runs on a worker that
     /// gives commands network access
     #[arg(long, value_name = "URL|CMD")]

@@ -3,6 +3,7 @@
 
 pub mod inputs;
 pub mod job_file;
+pub mod outages;
 mod own_output;
 pub mod path_params;
 pub mod paths;

@@ -100,6 +100,7 @@ impl Draft {
         let client = app.cluster.as_ref().map(|_| app.client()).transpose()?;
         let (host, mut sizes) = (host::identity(), Vec::new());
         let own = self.own_output();
+        let _wait = super::outages::wait_for_stores(app, self.settings.outage_wait);
         for input in &self.inputs {
             match files_of(&input.clone().input(&host), &own, client.as_ref()).await {
                 Ok(files) => sizes.extend(files.iter().map(|planned| planned.file.bytes)),

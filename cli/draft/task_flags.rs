@@ -1,12 +1,13 @@
-//! Turns `--reducers 0`, `--keep-going`, `--reuse`, `--needs` and `--max-running` into settings of
-//! steps, and refuses them where they would have no effect.
+//! Turns `--reducers 0`, `--keep-going`, `--reuse`, `--needs`, `--max-running` and `--outage-wait`
+//! into settings of steps, and refuses them where they would have no effect.
 
 use vivat_exec::COMMAND;
 use vivat_shared::job::{StepInput, StepKind, StepSpec};
 use vivat_shared::reading::PREFIX;
 use vivat_shared::stage;
 use vivat_shared::task_settings::{
-    FILES, KEEP_GOING, KEEP_OTHERS, NEEDS, PARTS, RESULTS, REUSE, RUNNING_MAX, names_results,
+    FILES, KEEP_GOING, KEEP_OTHERS, NEEDS, OUTAGE_WAIT, PARTS, RESULTS, REUSE, RUNNING_MAX,
+    names_results,
 };
 use vivat_view::failure::Failure;
 use vivat_view::query::{self, is_each};
@@ -75,6 +76,9 @@ pub fn apply(steps: &mut Vec<StepSpec>, flags: &JobArgs) -> Result<(), Failure> 
         }
         if let Some(needs) = flags.needs.as_ref().filter(|needs| !needs.is_empty()) {
             set(step, NEEDS, &needs.to_string());
+        }
+        if let Some(wait) = flags.outage_wait {
+            set(step, OUTAGE_WAIT, &wait.as_ms().to_string());
         }
     }
     if flags.skipped_max > 0

@@ -58,6 +58,7 @@ fn job_that_is_written_as_a_file_and_as_a_command_is_the_same_job() {
         "--speculation=off",
         "--overwrite",
         "--job-timeout=90s",
+        "--outage-wait=2m",
         "--split-size=1MiB",
     ];
     let (spec, submission) = drafted(&typed, directory.path());

@@ -262,7 +262,8 @@ class Flow(Generic[T]):
         if options.get("reuse"):
             raise usage("reuse=True needs a file for each input, and this table has others")
         table = {**table, "overwrite": options.pop("overwrite", False)}
-        table = {**table, "max_running": options.get("max_running"), **only_secrets(options)}
+        limits = {name: options.get(name) for name in ("max_running", "outage_wait")}
+        table = {**table, **limits, **only_secrets(options)}
         with cleaning_up(), ExitStack() as stack:
             folder = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-"))
             flow = replace(self, _options=options)

@@ -25,7 +25,7 @@ READING = (
 # The other options that the first job takes.
 _SHARED = (
     *("python", "requirements", "keep_going", "secret"),
-    *("max_attempts", "max_running", "priority", "progress"),
+    *("max_attempts", "max_running", "outage_wait", "priority", "progress"),
 )
 
 _PIECES_MIN = 64

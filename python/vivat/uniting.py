@@ -27,7 +27,10 @@ if TYPE_CHECKING:
     from vivat.result import Result
 
 # What the second job must share with the first to run at all.
-_KEPT_OPTIONS = ("python", "requirements", "max_running", "priority", "progress", "secret")
+_KEPT_OPTIONS = (
+    *("python", "requirements", "secret"),
+    *("max_running", "outage_wait", "priority", "progress"),
+)
 
 
 def confirmed(first: Result, run_again: Callable[[], Result]) -> Result:

@@ -26,6 +26,7 @@ use crate::app::confirm::confirm;
 use crate::app::table::{Column, number, or_dash, text};
 use crate::args::data::DataCommand;
 use crate::commands::share;
+use crate::draft::outages::wait_for_stores;
 
 const COLUMNS: &[Column<DatasetView>] = &[
     Column::Usual("NAME", |it| text(&it.name)),
@@ -57,7 +58,10 @@ const BLOCK_COLUMNS: &[Column<Block>] = &[
 /// Runs the command.
 pub async fn data(app: &App, command: DataCommand) -> Result<(), Failure> {
     match command {
-        DataCommand::Put(args) => put(app, args).await,
+        DataCommand::Put { args, outage_wait } => {
+            let _wait = wait_for_stores(app, outage_wait);
+            put(app, args).await
+        }
         DataCommand::Get {
             name,
             dest,

@@ -6,7 +6,7 @@ use vivat_master::Level;
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::features::{Features, LACKS_TABLES, needs_tables};
 use vivat_shared::resources::Resources;
-use vivat_shared::task_settings::{self, EARLIER, RUNNING_MAX};
+use vivat_shared::task_settings::{self, EARLIER, OUTAGE_WAIT, RUNNING_MAX, outage_wait_ms};
 use vivat_view::failure::{Failure, exit};
 
 use crate::app::App;
@@ -107,7 +107,8 @@ pub async fn note_missing_secrets(app: &App, names: &[String]) -> Result<(), Fai
     Ok(())
 }
 
-/// Refuses `--max-running` and `--secret` while an older master may lead: it would ignore them.
+/// Refuses `--max-running`, `--secret` and `--outage-wait` while an older master may lead: it would
+/// ignore them.
 ///
 /// # Errors
 ///
@@ -117,18 +118,22 @@ pub async fn check_level(client: &LeaderClient, draft: &Draft) -> Result<(), Fai
         .steps
         .iter()
         .any(|step| task_settings::has(step, RUNNING_MAX));
-    let flag = if has_limit {
-        "--max-running"
+    // Older masters never wait, which is what 0 asks for.
+    let waits = |step| task_settings::has(step, OUTAGE_WAIT) && outage_wait_ms(step) > 0;
+    let (flag, level) = if draft.steps.iter().any(waits) {
+        ("--outage-wait", Level::V0_6)
+    } else if has_limit {
+        ("--max-running", Level::V0_5)
     } else if draft.secrets.names.is_empty() {
         return Ok(());
     } else {
-        "--secret"
+        ("--secret", Level::V0_5)
     };
 
     // This waits for a leader to open. Before that, a new cluster has not raised its level.
     client.list_workers_briefly().await?;
-    if client.cluster_status().await?.level < Level::V0_5.0 {
-        let needs = Level::V0_5.needs();
+    if client.cluster_status().await?.level < level.0 {
+        let needs = level.needs();
         let message = format!("{flag} needs vivat {needs} or later on every master");
         return Err(Failure::usage(message)
             .hint("upgrade them: `vivat cluster status` shows their versions"));

@@ -1,7 +1,9 @@
 //! Tests of failures: their codes, texts and JSON.
 
 use serde_json::Value;
+use vivat_proto::v1::error_detail::Kind;
 
+use super::refusals::refusal;
 use super::*;
 
 #[test]
@@ -82,4 +84,21 @@ fn refusal_for_lack_of_tables_does_not_advise_a_setting() {
     };
     assert!(hint(LACKS_TABLES).contains("the whole `vivat`"));
     assert!(hint("commands").contains("vivat node show"));
+}
+
+#[test]
+fn hint_after_an_outage_names_the_store_and_the_wait_and_no_credentials() {
+    let cause = FailureCause::OutputUnwritable {
+        path: "s3://lake/out".to_owned(),
+        detail: "the server answered with an error (503)".to_owned(),
+    };
+    let mut details = Details::default();
+    assert_eq!(hint_of_outage(&details, &cause), None);
+    details.add(&StoreGivenUp {
+        store: "s3://lake".to_owned(),
+        waited_ms: 900_000,
+    });
+    let hint = hint_of_outage(&details, &cause).unwrap();
+    assert!(hint.starts_with("s3://lake was away, and the job waited 15 min"));
+    assert!(hint.contains("--outage-wait") && !hint.contains("credentials"));
 }

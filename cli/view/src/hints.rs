@@ -8,7 +8,7 @@ use vivat_shared::commands::{COMMAND_PROGRAM, EACH_PROGRAM};
 use vivat_shared::query::{RELOAD, RETAIN_HOURS};
 use vivat_shared::view::{JobState, JobView};
 
-use crate::failure::{Failure, hint_of};
+use crate::failure::{Failure, hint_of, hint_of_outage};
 use crate::query;
 
 /// How much of a file is read.
@@ -41,6 +41,9 @@ const HIDDEN: &str = "the sandbox gives commands a /tmp of their own: --side-fil
 /// Returns a hint for a failed job, usually based on the cause. If the program recognised nothing
 /// in its input and the file is on this machine, the hint is based on the file's content.
 pub fn hint(job: &JobView, failure: &JobFailure) -> String {
+    if let Some(hint) = hint_of_outage(&job.details, &failure.cause) {
+        return hint;
+    }
     if let Some(placeholder) = job.details.get()
         && hint_of_each(job, &failure.cause).is_some()
     {

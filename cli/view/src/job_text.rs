@@ -10,7 +10,9 @@ use vivat_shared::job::{
 use vivat_shared::notify::Notify;
 use vivat_shared::reading::{PREFIX, Reading};
 use vivat_shared::submission::{Submission, SubmittedStep};
-use vivat_shared::task_settings::{KEEP_GOING, KEEP_OTHERS, NEEDS, REUSE, running_max};
+use vivat_shared::task_settings::{
+    KEEP_GOING, KEEP_OTHERS, NEEDS, OUTAGE_WAIT, REUSE, running_max,
+};
 
 use crate::quantity::{ByteSize, TimeSpan};
 
@@ -123,6 +125,7 @@ fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
     let first = |name: &str| spec.steps.first()?.parameters.get(name).cloned();
     let switch = |name| first(name).map(|_| Value::Boolean(true));
     let limit = spec.steps.first().and_then(running_max);
+    let outage_wait = first(OUTAGE_WAIT).map(|ms| format!("{ms}ms"));
     let secrets = vivat_shared::secrets::names(spec);
     let others = [
         ("keep-going", switch(KEEP_GOING)),
@@ -163,6 +166,7 @@ fn settings(spec: &JobSpec) -> Vec<(&'static str, Value)> {
         ),
         ("overwrite", spec.overwrite.then_some(Value::Boolean(true))),
         ("job-timeout", timeout.map(Value::String)),
+        ("outage-wait", outage_wait.map(Value::String)),
         ("notify", notify.map(Value::String)),
     ];
     let others = others.into_iter();

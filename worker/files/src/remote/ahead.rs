@@ -167,10 +167,7 @@ impl ReadAhead {
 
     fn spawn(&self, piece: &Piece) -> Fetch {
         let (object, range) = (piece.object.clone(), piece.range.clone());
-        let task = self
-            .waiting
-            .runtime
-            .spawn(async move { object.fetch(range).await });
+        let task = self.waiting.spawn(async move { object.fetch(range).await });
         AbortOnDropHandle::new(task)
             .map(|ended| {
                 ended

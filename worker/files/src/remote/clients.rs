@@ -17,6 +17,7 @@ use object_store::{ObjectStore, RetryConfig};
 use parking_lot::Mutex;
 use vivat_shared::networks::Networks;
 
+use super::breaker::{Breaker, Breakers};
 use super::conditions::KnownConditions;
 use super::copy::Copier;
 use super::error::RemoteError;
@@ -122,15 +123,17 @@ pub(super) struct Clients {
     /// The networks that URLs may lead to.
     pub(super) networks: Networks,
     pub(super) reads_profiles: bool,
+    breakers: Breakers,
 }
 
 impl Clients {
-    pub(super) fn new(networks: Networks, reads_profiles: bool) -> Self {
+    pub(super) fn new(networks: Networks, reads_profiles: bool, breakers: Breakers) -> Self {
         Self {
             cache: Mutex::default(),
             making: Mutex::default(),
             networks,
             reads_profiles,
+            breakers,
         }
     }
 
@@ -169,7 +172,7 @@ impl Clients {
         install_cryptography();
         let store = match secret {
             Some(secret) => self.make_for_secret(location, secret)?,
-            None => self.make(location, None)?,
+            None => self.make(location, None, self.breakers.get(location, None))?,
         };
 
         let (mut cache, used) = (self.cache.lock(), Instant::now());
@@ -200,7 +203,9 @@ impl Clients {
             detail: format!("cannot use the secret `{}`: {problem}", secret.name),
         };
         let variables = settings::from_secret(location.scheme, &secret.env).map_err(refused)?;
-        self.make(location, Some(&variables)).map_err(|error| {
+        let breaker = self.breakers.get(location, Some(&secret.name));
+        let store = self.make(location, Some(&variables), breaker);
+        store.map_err(|error| {
             if error == RemoteError::no_certificates() {
                 return error;
             }
@@ -213,9 +218,14 @@ impl Clients {
     }
 
     /// Makes a client from the variables of a secret alone, or else from the environment.
-    fn make(&self, location: &Location, secret: Option<&Variables>) -> Result<Store, RemoteError> {
+    fn make(
+        &self,
+        location: &Location,
+        secret: Option<&Variables>,
+        breaker: Arc<Breaker>,
+    ) -> Result<Store, RemoteError> {
         let bucket = &location.bucket;
-        let connector = Throttled::new(secret.is_some());
+        let connector = Throttled::new(secret.is_some(), breaker.clone());
         Ok(match location.scheme {
             Scheme::S3 => make_s3(self.s3_builder(secret)?, bucket, &connector)?,
             Scheme::Google => {
@@ -242,12 +252,13 @@ impl Clients {
                 let builder = HttpBuilder::new()
                     .with_http_connector(Connector {
                         networks: self.networks.clone(),
+                        breaker: breaker.clone(),
                     })
                     // A URL with `http://` is used as the user wrote it.
                     .with_config(ClientConfigKey::AllowHttp, "true")
                     .with_retry(no_retries());
                 Store {
-                    page: Some(Page::new(bucket, &self.networks)),
+                    page: Some(Page::new(bucket, &self.networks, breaker)),
                     ..Store::new(Arc::new(builder.with_url(bucket).build()?))
                 }
             }

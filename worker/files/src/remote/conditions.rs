@@ -12,9 +12,10 @@ use object_store::{ObjectStoreExt, PutMode, PutPayload, UpdateVersion};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::error::{RemoteError, retry_for};
+use super::error::RemoteError;
 use super::location::Scheme;
 use super::object::{RemoteObject, soon, upload};
+use super::tries::retry_for;
 
 /// A worker may outlive an upgrade of its store.
 const KNOWN_FOR: Duration = Duration::from_mins(10);

@@ -17,9 +17,10 @@ use reqwest::StatusCode;
 use tokio::sync::Semaphore;
 
 use super::clients::Store;
-use super::error::{RemoteError, retry_for};
+use super::error::RemoteError;
 use super::location::Scheme;
 use super::object::{RemoteObject, complete_upload, soon, within};
+use super::tries::retry_for;
 
 /// The header that makes a request a copy.
 const SOURCE_HEADER: &str = "x-amz-copy-source";

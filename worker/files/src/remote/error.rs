@@ -1,22 +1,15 @@
 //! Errors of object stores and web servers, sorted by what to do about them.
 
 use std::error::Error;
-use std::time::Duration;
 use std::{fmt, io};
 
 use object_store::client::{HttpError, HttpErrorKind};
-use vivat_client::Backoff;
 use vivat_engine::InputError;
 use vivat_shared::cause::FailureCause;
 
 use super::web::Closed;
 use crate::secrets::SecretError;
 
-/// Number of tries of one call. With the pauses between them they take about four seconds.
-const TRIES_MAX: u32 = 6;
-/// Pauses between them.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Limit of an error code that a server sends.
 const CODE_BYTES_MAX: usize = 64;
 
@@ -326,27 +319,6 @@ impl From<RemoteError> for InputError {
 pub fn stopped() -> RemoteError {
     RemoteError::Temporary {
         detail: "the attempt was stopped".to_owned(),
-    }
-}
-
-/// Retries a call after temporary errors, with backoff, up to `TRIES_MAX` tries.
-pub async fn retry_for<T, F>(mut call: impl FnMut() -> F) -> Result<T, RemoteError>
-where
-    F: Future<Output = Result<T, RemoteError>>,
-{
-    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
-    let mut tries = 1;
-    loop {
-        match call().await {
-            Err(RemoteError::Temporary { detail }) if tries == TRIES_MAX => {
-                return Err(RemoteError::Temporary {
-                    detail: format!("{detail}, {TRIES_MAX} times"),
-                });
-            }
-            Err(RemoteError::Temporary { .. }) => tries += 1,
-            ended => return ended,
-        }
-        tokio::time::sleep(backoff.pause()).await;
     }
 }
 

@@ -15,6 +15,7 @@ use object_store::{ObjectMeta, ObjectStore};
 use super::clients::Store;
 use super::error::RemoteError;
 use super::object::soon;
+use super::tries::Call;
 
 /// The largest page that stores return.
 const PAGE_KEYS: usize = 1_000;
@@ -51,12 +52,14 @@ impl Store {
         start: Option<&Path>,
         most: usize,
     ) -> Result<Vec<ObjectMeta>, RemoteError> {
-        if let (Some(pages), Some(_)) = (&self.pages, start)
-            && let Ok((found, _)) = around_odd_keys(pages, below, start, false, most).await
-        {
-            return Ok(found);
+        if let (Some(pages), Some(_)) = (&self.pages, start) {
+            match around_odd_keys(pages, below, start, false, most).await {
+                Ok((found, _)) => return Ok(found),
+                Err(error) if Call::is_put_off() => return Err(error),
+                // Some stores refuse a start, each with another error.
+                Err(_) => {}
+            }
         }
-        // Some stores refuse a start, each with another error.
         Ok(self.list(below, false, most).await?.0)
     }
 }

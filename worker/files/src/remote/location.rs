@@ -69,6 +69,18 @@ impl Location {
             key: key.to_owned(),
         })
     }
+
+    /// Returns the bucket or the web server, without a path: `s3://lake`, `https://host:8443`.
+    pub(super) fn store_name(&self) -> String {
+        match self.scheme {
+            Scheme::S3 | Scheme::Google | Scheme::Azure => {
+                format!("{}://{}", self.scheme.name(), self.bucket)
+            }
+            Scheme::Web => Url::parse(&self.bucket)
+                .map(|url| url.origin().ascii_serialization())
+                .unwrap_or_default(),
+        }
+    }
 }
 
 const NO_CREDENTIALS: &str = "a URL with credentials would be stored in the job for everybody to \
@@ -124,6 +136,13 @@ mod tests {
         assert_eq!(location.key, "2016/a b%20#?.txt");
         assert_eq!(Location::parse("gs://b").unwrap().key, "");
         assert_eq!(Location::parse("az://b/").unwrap().key, "");
+    }
+
+    #[test]
+    fn name_of_a_store_has_no_path_and_no_query() {
+        let name = |url| Location::parse(url).unwrap().store_name();
+        assert_eq!(name("gs://lake/a/b"), "gs://lake");
+        assert_eq!(name("https://h:8/a?secret"), "https://h:8");
     }
 
     #[test]

@@ -5,8 +5,15 @@
 //! a library's error, because it may quote a signed request. Every call has a deadline. Temporary
 //! errors are retried a limited number of times. The library's own retries are off, because it logs
 //! what it retries.
+//!
+//! `tries` repeats a call, `breaker` spares a store that is away, and [`Requests`] tells the
+//! attempt about it. Masters then let the job wait; `client_wait` does that for a command line.
 
 mod ahead;
+mod breaker;
+#[cfg(test)]
+mod breaker_tests;
+mod client_wait;
 mod clients;
 mod conditions;
 mod copy;
@@ -16,24 +23,29 @@ mod location;
 mod object;
 mod profile;
 mod reader;
+mod requests;
 mod secret_store;
 mod settings;
 mod stores;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod tries;
 mod waiting;
 mod web;
 
 pub use ahead::{Announced, ReadAhead};
+pub use client_wait::ClientWait;
 pub(crate) use conditions::Conditions;
 pub(crate) use copy::piece_bytes;
-pub use error::{RemoteError, retry_for, stopped};
+pub use error::{RemoteError, stopped};
 pub use location::{Location, Scheme, shown};
 pub(crate) use object::complete_upload;
 pub use object::{ObjectStat, RemoteObject, soon, upload};
 pub use reader::RemoteFile;
+pub use requests::Requests;
 pub use stores::{ClientAccess, Stores, set_client_access};
+pub use tries::retry_for;
 pub use waiting::{Waiting, off_runtime};
 pub(crate) use waiting::{block_off_runtime, block_on_own_runtime};
 pub use web::{check_url, posting_client};

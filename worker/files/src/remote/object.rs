@@ -12,6 +12,7 @@ use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStoreExt};
 use super::clients::Store;
 use super::error::RemoteError;
 use super::location::Scheme;
+use super::tries::Call;
 use super::web::Page;
 
 /// How long a call may wait for its answer. Enough for a store under heavy load.
@@ -103,6 +104,7 @@ impl RemoteObject {
         let refused = match self.get(Some(0..1)).await {
             Ok((found, _)) => return Ok((found, true)),
             Err(RemoteError::Unsupported) => None,
+            Err(error) if Call::is_put_off() => return Err(error),
             // An empty file has no first byte, which looks like a temporary error.
             Err(RemoteError::Temporary { detail }) => Some(detail),
             Err(error) => return Err(error),

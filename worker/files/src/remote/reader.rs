@@ -13,13 +13,13 @@ use futures_util::StreamExt;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinHandle;
-use vivat_client::Backoff;
 use vivat_engine::{InputError, InputProblem, InputReader};
 use vivat_shared::delta::IMMUTABLE;
 
 use super::ahead::ReadAhead;
 use super::error::RemoteError;
 use super::object::{ObjectStat, Pieces, RemoteObject};
+use super::tries::Tries;
 use super::waiting::Waiting;
 
 /// Bytes that may wait in memory for the engine.
@@ -31,7 +31,6 @@ const READ_ON_BYTES: u64 = 1024 * 1024;
 const TRIES_MAX: u32 = 8;
 /// Minimum bytes for a try to count as progress, so that a very slow server leads to an error.
 const PROGRESS_BYTES: u64 = 64 * 1024;
-const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// An open remote file.
@@ -102,7 +101,7 @@ impl RemoteFile {
         let end = end.min(bytes);
         let (tell, pieces) = mpsc::unbounded_channel();
         let (object, stopped) = (self.object.clone(), self.waiting.stopped.clone());
-        let task = self.waiting.runtime.spawn(async move {
+        let task = self.waiting.spawn(async move {
             tokio::select! {
                 ended = stream(&object, offset..end, &tell) => if let Err(error) = ended {
                     // Sending fails if the reader is gone.
@@ -158,6 +157,7 @@ impl InputReader for RemoteFile {
         let mut filled = 0;
         while filled < buffer.len() && flow.position < flow.end {
             if flow.rest.is_empty() {
+                let _waiting = self.waiting.requests.begin_wait();
                 match flow.pieces.blocking_recv() {
                     Some(piece) => flow.rest = piece?.0,
                     None => return Err(InputError::Stopped),
@@ -180,12 +180,12 @@ async fn stream(
     tell: &mpsc::UnboundedSender<Result<Piece, InputError>>,
 ) -> Result<(), InputError> {
     let room = Arc::new(Semaphore::new(READ_AHEAD_BYTES));
-    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+    let mut tries = Tries::new(TRIES_MAX, PAUSE_MAX);
     let is_all = range == (0..object.planned.bytes);
-    let (mut position, mut tries) = (range.start, 0);
+    let mut position = range.start;
     while position < range.end {
         let before = position;
-        let detail = match object.open(position..range.end, is_all).await {
+        let detail = match tries.run(object.open(position..range.end, is_all)).await {
             Ok(mut pieces) => loop {
                 match pieces.next().await {
                     Some(Ok(mut bytes)) => {
@@ -209,24 +209,22 @@ async fn stream(
             Err(Open::Changed(problem)) => return Err(InputError::Problem(problem)),
         };
         if position - before >= PROGRESS_BYTES {
-            tries = 0;
-            backoff.reset();
-        }
-        tries += 1;
-        if tries == TRIES_MAX {
-            return Err(InputError::Unreachable {
-                detail: format!("{detail}, at byte {position}, {TRIES_MAX} times"),
-            });
+            tries.reset();
         }
         // If the object is shorter now, requesting a range past its end looks like a temporary
         // error.
-        if let Ok((found, _)) = object.object.look().await
+        if tries.was_served()
+            && let Ok((found, _)) = object.object.look().await
             && let Err(Open::Changed(problem)) = object.checked(&found)
         {
             return Err(InputError::Problem(problem));
         }
-        tracing::debug!(position, tries, detail, "reading a remote input again");
-        tokio::time::sleep(backoff.pause()).await;
+        tracing::debug!(position, detail, "a read of a remote input has failed");
+        if let Err(detail) = tries.pause(detail).await {
+            return Err(InputError::Unreachable {
+                detail: format!("{detail}, at byte {position}"),
+            });
+        }
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use object_store::path::Path;
 use parking_lot::Mutex;
 use vivat_shared::networks::Networks;
 
+use super::breaker::Breakers;
 use super::clients::{Clients, Store};
 use super::error::RemoteError;
 use super::location::{Location, Scheme};
@@ -50,8 +51,9 @@ pub struct Stores {
 impl Stores {
     /// Returns the stores of a worker, for jobs that name no secret.
     pub fn new(networks: Networks, own: OwnCredentials, secrets: &Secrets) -> Self {
+        let clients = Clients::new(networks, secrets.are_callers(), Breakers::default());
         Self {
-            clients: Arc::new(Clients::new(networks, secrets.are_callers())),
+            clients: Arc::new(clients),
             secrets: JobSecrets::default(),
             fallback: match own {
                 OwnCredentials::Share => Fallback::KeysOrRole,
@@ -68,8 +70,9 @@ impl Stores {
             Some(ClientAccess::WorkersHaveKeys) => (JobSecrets::default(), Fallback::Keys),
         };
         let reads_profiles = secrets.are_callers();
+        let clients = Clients::new(Networks::default(), reads_profiles, Breakers::for_client());
         Self {
-            clients: Arc::new(Clients::new(Networks::default(), reads_profiles)),
+            clients: Arc::new(clients),
             secrets,
             fallback,
         }

@@ -3,6 +3,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +15,7 @@ use object_store::client::{
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::breaker::{Breaker, GuardedClient};
 use super::copy::{is_answered_early, with_true_status};
 use super::error::RemoteError;
 use super::settings::is_true;
@@ -30,21 +32,30 @@ const REGION_BYTES_MAX: usize = 32;
 
 #[derive(Debug, Clone)]
 pub(super) struct Throttled {
-    last: Arc<Mutex<Option<HttpClient>>>,
+    last: Arc<Mutex<Option<LastClient>>>,
     has_secret: bool,
+    breaker: Arc<Breaker>,
+}
+
+#[derive(Debug)]
+struct LastClient {
+    client: HttpClient,
+    /// Cleared when the builder makes another one.
+    is_for_store: Arc<AtomicBool>,
 }
 
 impl Throttled {
-    pub(super) fn new(has_secret: bool) -> Self {
+    pub(super) fn new(has_secret: bool, breaker: Arc<Breaker>) -> Self {
         Self {
             last: Arc::default(),
             has_secret,
+            breaker,
         }
     }
 
     /// Returns the bucket's client. A builder makes it last, after those that fetch credentials.
     pub(super) fn client(&self) -> Option<HttpClient> {
-        self.last.lock().clone()
+        self.last.lock().as_ref().map(|last| last.client.clone())
     }
 }
 
@@ -64,7 +75,20 @@ impl HttpConnector for Throttled {
                 answers: 0,
             }),
         });
-        *self.last.lock() = Some(client.clone());
+
+        let is_for_store = Arc::new(AtomicBool::new(true));
+        let client = HttpClient::new(GuardedClient {
+            client,
+            breaker: self.breaker.clone(),
+            is_for_store: is_for_store.clone(),
+        });
+        let last = LastClient {
+            client: client.clone(),
+            is_for_store,
+        };
+        if let Some(earlier) = self.last.lock().replace(last) {
+            earlier.is_for_store.store(false, Ordering::Relaxed);
+        }
         Ok(client)
     }
 }

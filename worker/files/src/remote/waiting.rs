@@ -1,21 +1,26 @@
 //! Lets a slot's thread wait for async work.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::threads;
 
 use super::error::{RemoteError, stopped};
+use super::requests::Requests;
 
-/// A runtime, and the attempt's order to stop.
+/// A runtime, the attempt's order to stop, and the record of its requests.
 #[derive(Debug, Clone)]
 pub struct Waiting {
     /// The runtime that makes the requests.
     pub runtime: Handle,
     /// Ends the wait when the attempt is stopped.
     pub stopped: CancellationToken,
+    /// What stores have done for the attempt.
+    pub requests: Arc<Requests>,
 }
 
 impl Waiting {
@@ -29,12 +34,22 @@ impl Waiting {
         if Handle::try_current().is_ok() {
             return Err(RemoteError::Unsupported);
         }
+        let _waiting = self.requests.begin_wait();
+        let work = self.requests.clone().record(work);
         self.runtime.block_on(async {
             tokio::select! {
                 done = work => Ok(done),
                 () = self.stopped.cancelled() => Err(stopped()),
             }
         })
+    }
+
+    /// Starts work whose result the attempt will need, so that its requests count as the attempt's.
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.runtime.spawn(self.requests.clone().record(work))
     }
 }
 

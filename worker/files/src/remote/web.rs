@@ -19,6 +19,7 @@ use reqwest::redirect::{Attempt, Policy};
 use url::{Host, Url};
 use vivat_shared::networks::{Networks, meant};
 
+use super::breaker::{Breaker, GuardedClient};
 use super::clients::install_cryptography;
 use super::error::RemoteError;
 use super::object::{ANSWER_TIMEOUT, Pieces, STALL_TIMEOUT};
@@ -181,24 +182,28 @@ impl Resolve for Resolver {
 pub(super) struct Page {
     url: String,
     networks: Networks,
+    breaker: Arc<Breaker>,
 }
 
 impl Page {
-    pub(super) fn new(url: &str, open: &Networks) -> Self {
+    pub(super) fn new(url: &str, open: &Networks, breaker: Arc<Breaker>) -> Self {
         Self {
             url: url.to_owned(),
             networks: open.clone(),
+            breaker,
         }
     }
 
     /// Returns the page's version and its bytes.
     pub(super) async fn open(&self) -> Result<(String, Pieces), RemoteError> {
-        let asked = async {
-            let client = client(READ_TIMEOUT, &self.networks)?;
-            client.get(&self.url).send().await
+        let client = client(READ_TIMEOUT, &self.networks)
+            .map_err(|error| RemoteError::of_request(&error))?;
+        let status = |answer: &reqwest::Result<reqwest::Response>| {
+            answer.as_ref().ok().map(|answer| answer.status().as_u16())
         };
+        let asked = self.breaker.send(client.get(&self.url).send(), status);
         let answer = match tokio::time::timeout(ANSWER_TIMEOUT, asked).await {
-            Ok(answer) => answer.map_err(|error| RemoteError::of_request(&error))?,
+            Ok(answer) => answer?.map_err(|error| RemoteError::of_request(&error))?,
             Err(_elapsed) => return Err(RemoteError::late()),
         };
         if !answer.status().is_success() {
@@ -227,6 +232,7 @@ impl Page {
 #[derive(Debug)]
 pub(super) struct Connector {
     pub(super) networks: Networks,
+    pub(super) breaker: Arc<Breaker>,
 }
 
 impl HttpConnector for Connector {
@@ -236,7 +242,11 @@ impl HttpConnector for Connector {
             store: "web",
             source: Box::new(error),
         })?;
-        Ok(HttpClient::new(made))
+        Ok(HttpClient::new(GuardedClient {
+            client: HttpClient::new(made),
+            breaker: self.breaker.clone(),
+            is_for_store: Arc::new(true.into()),
+        }))
     }
 }
 

@@ -151,5 +151,6 @@ pub fn waiting() -> Waiting {
     Waiting {
         runtime: Handle::current(),
         stopped: CancellationToken::new(),
+        requests: Arc::default(),
     }
 }
