@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use vivat_client::ClientOptions;
-use vivat_client::enrolment::keep_renewed;
+use vivat_client::enrolment::keep_renewed_through;
+use vivat_client::{ClientOptions, LeaderClient};
 use vivat_ground::Transport;
 use vivat_identity::files::{self, AUTHORITY_FILE, IDENTITY_FILE};
 use vivat_identity::{Authority, IdentityError, Keyring, Validity};
@@ -84,15 +84,12 @@ pub fn transport(path: &Path) -> Result<Transport, Failure> {
 
 /// Keeps the identity in a file valid as long as this process runs: the leader issues a new one in
 /// time.
-pub fn renew(transport: &Transport, path: PathBuf, masters: Vec<String>) {
-    let Some(keyring) = transport.keyring().cloned() else {
+pub fn renew(client: &LeaderClient, path: PathBuf) {
+    let Some(keyring) = client.options().transport.keyring().cloned() else {
         return;
     };
-    let options = ClientOptions {
-        transport: transport.clone(),
-        ..ClientOptions::default()
-    };
-    tokio::spawn(async move { keep_renewed(keyring, &path, masters, options).await });
+    let client = client.clone();
+    tokio::spawn(async move { keep_renewed_through(keyring, &path, client).await });
 }
 
 /// Explains to the user why a file cannot be used as an identity or as an authority.

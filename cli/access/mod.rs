@@ -1,4 +1,6 @@
-//! How this process proves who it is: identities, and joining a cluster to get one.
+//! How this process finds its cluster and proves who it is: masters, identities, and joining.
 
+pub mod connection;
 pub mod identity;
 pub mod joining;
+pub mod masters;

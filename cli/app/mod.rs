@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde::Serialize;
-use vivat_client::LeaderClient;
+use vivat_client::{FallbackCondition, LeaderClient};
 use vivat_ground::relay;
 use vivat_shared::view::JobView;
 use vivat_view::details::Remark;
@@ -24,8 +24,9 @@ use vivat_view::job::Job;
 use vivat_view::worker_names::{self, WorkerNames};
 use vivat_view::{format, remarks};
 
+use crate::access::connection::Connection;
 use crate::access::identity;
-use crate::args::{ColorChoice, FlagSources, GlobalArgs, Print, PrintForm, ProgressChoice};
+use crate::args::{ColorChoice, FlagSources, GlobalArgs, Print, PrintForm, ProgressChoice, Rank};
 use crate::config::{ConfigFile, Context};
 use crate::process::terminal::note;
 
@@ -56,6 +57,12 @@ pub struct App {
     pub config: ConfigFile,
     /// The remarks that were printed before the current job was submitted.
     pub early_remarks: Arc<Mutex<Vec<Remark>>>,
+    /// Remarks that the cluster does not know, for the JSON of the current job.
+    pub own_remarks: Arc<Mutex<Vec<Remark>>>,
+    /// When the masters are asked that the identity remembers.
+    pub fallback_condition: FallbackCondition,
+    /// The connection to the cluster, once a command has asked for a client.
+    pub connection: Arc<Mutex<Option<Connection>>>,
 }
 
 impl App {
@@ -72,6 +79,12 @@ impl App {
         let context = choose_context(global, given, &config)?;
         let cluster = choose_cluster(global, given, context)?;
         let identity = identity::choose(global, given, context);
+        let is_explicit = context.is_none() && given.rank("cluster") >= Some(Rank::Environment);
+        let fallback_condition = if is_explicit {
+            FallbackCondition::NoAnswer
+        } else {
+            FallbackCondition::NoLeader
+        };
         Ok(Self {
             print: global.print.usual(),
             prints_toml: global.print == PrintForm::Toml,
@@ -84,14 +97,18 @@ impl App {
             identity,
             config,
             early_remarks: Arc::default(),
+            own_remarks: Arc::default(),
+            fallback_condition,
+            connection: Arc::default(),
         })
     }
 
-    /// Returns a client of the cluster.
+    /// Returns a client of the cluster. All clients of a command share what they know of the
+    /// leader. The first call waits for the renewal of an expired identity.
     ///
     /// # Errors
     ///
-    /// Exit 2 if none is named.
+    /// Exit 2 if none is named, and those of [`Connection::open`].
     pub fn client(&self) -> Result<LeaderClient, Failure> {
         let Some(cluster) = &self.cluster else {
             return Err(Failure::usage("no cluster is named").hint(
@@ -102,11 +119,22 @@ impl App {
             return Err(Failure::usage("a relay carries only encrypted connections")
                 .hint("name your identity: --identity FILE, or VIVAT_IDENTITY"));
         }
-        let options = identity::client_options(self.identity.as_deref())?;
-        if let Some(path) = &self.identity {
-            identity::renew(&options.transport, path.clone(), cluster.clone());
+        let mut connection = self.connection.lock();
+        if let Some(connection) = &*connection {
+            return Ok(connection.client.clone());
         }
-        Ok(LeaderClient::new(cluster.clone(), options))
+        let identity = self.identity.as_deref();
+        let note = |text: &str| self.note(text);
+        let opened = Connection::open(cluster, identity, self.fallback_condition, &note)?;
+        Ok(connection.insert(opened).client.clone())
+    }
+
+    /// Waits a moment for what the connection still has to save. It is the last step of a command.
+    pub async fn finish(&self) {
+        let connection = self.connection.lock().clone();
+        if let Some(connection) = connection {
+            connection.finish().await;
+        }
     }
 
     /// Prints a remark for people to standard error, but not with `--quiet` or for JSON output.
@@ -121,6 +149,14 @@ impl App {
         if !self.quiet && !self.print.is_json() {
             note(&remark.text);
             self.early_remarks.lock().push(remark);
+        }
+    }
+
+    /// Prints a remark of this command's own, or adds it to the JSON of the job.
+    pub fn note_own(&self, remark: Remark) {
+        self.note(&remark.text);
+        if self.print.is_json() {
+            self.own_remarks.lock().push(remark);
         }
     }
 
@@ -201,7 +237,9 @@ impl App {
             return Ok(());
         }
         let names = format::names_in(client, std::slice::from_ref(job)).await;
-        self.json(&Job::new(job, &names))
+        let mut job = Job::new(job, &names);
+        job.remarks.append(&mut self.own_remarks.lock());
+        self.json(&job)
     }
 
     /// Prints the result of a change: as JSON, as the object's name alone, or as a line of text.

@@ -3,6 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde_json::json;
 use vivat_client::enrolment::Joined;
@@ -76,6 +77,16 @@ async fn join_as_client(
     files::replace(&identity_file, &credential.to_pem())?;
     if known.is_none() {
         add_context(app, &config_file, args, invitation.masters())?;
+    }
+    // The master that has just answered may be dead by the next command, so ask for the others now.
+    let member = App {
+        cluster: Some(invitation.masters().to_vec()),
+        identity: Some(identity_file.clone()),
+        connection: Arc::default(),
+        ..app.clone()
+    };
+    if member.client().is_ok() {
+        member.finish().await;
     }
     if app.print.is_json() {
         return app.json(&json!({

@@ -7,6 +7,7 @@ mod fetch;
 pub mod fit;
 pub mod input_names;
 mod remarks;
+mod reupload;
 pub mod sequential;
 pub mod submit;
 pub mod upload;
@@ -14,9 +15,10 @@ pub mod upload;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
-use vivat_client::{LeaderClient, host};
+use vivat_client::{LeaderClient, Submitted, host};
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::JobId;
+use vivat_shared::job::JobSpec;
 use vivat_shared::view::JobView;
 use vivat_view::failed_inputs::{self, InputCounts};
 use vivat_view::failure::{Failure, exit};
@@ -24,7 +26,9 @@ use vivat_view::hints::check_success;
 use vivat_view::quantity::TimeSpan;
 
 use self::embedded::Embedded;
+use self::fetch::Fetch;
 use self::fit::fit_to_cluster;
+use self::reupload::Reupload;
 use self::submit::{needs_upload, submit_draft, upload_and_submit};
 use super::result::file::ResultFile;
 use super::result::{parts, table_file};
@@ -242,14 +246,7 @@ impl Run<'_> {
         draft: &mut Draft,
         interrupt: &mut Interrupt,
     ) -> Result<(), Failure> {
-        let (submitted, fetched) =
-            upload_and_submit(self.app, self.client, draft, true, true).await?;
-        let following = self.follow(submitted.job, interrupt);
-        let mut job = if fetched.is_some() || draft.output.is_none() {
-            fetch::until_fetched(self.app, self.client, submitted.job, following).await?
-        } else {
-            following.await?
-        };
+        let (mut job, fetched) = self.upload_and_follow(draft, interrupt).await?;
         if let Some(fetch) = &fetched {
             fetch.add_details(self.app, self.client, &mut job).await;
         }
@@ -273,6 +270,58 @@ impl Run<'_> {
             }
         }
         self.check_inputs(draft, &job).await
+    }
+
+    /// Uploads the files and waits for the job's end, and does both again if the upload is lost.
+    async fn upload_and_follow(
+        &self,
+        draft: &mut Draft,
+        interrupt: &mut Interrupt,
+    ) -> Result<(JobView, Option<Fetch>), Failure> {
+        let (app, client) = (self.app, self.client);
+        let mut reupload = Reupload::new(draft);
+        loop {
+            let (submitted, fetched) = upload_and_submit(app, client, draft, true, true).await?;
+            reupload.remove_obsolete(client).await;
+            let time_left = reupload.time_left(self.timeout);
+            let following = self.follow(submitted.job, time_left, interrupt);
+            let job = if fetched.is_some() || draft.output.is_none() {
+                fetch::until_fetched(app, client, submitted.job, following).await?
+            } else {
+                following.await?
+            };
+            match reupload.next_draft(app, client, draft, &job).await {
+                Some(next) => *draft = next,
+                None => return Ok((job, fetched)),
+            }
+        }
+    }
+
+    /// Like [`Self::upload_and_follow`], for a job whose files stay in place. A long list of their
+    /// names is still an upload.
+    async fn submit_and_follow(
+        &self,
+        draft: &Draft,
+        spec: &JobSpec,
+        interrupt: &mut Interrupt,
+    ) -> Result<(Submitted, JobView), Failure> {
+        let mut reupload = Reupload::new(draft);
+        let mut repeated = None;
+        loop {
+            let draft = repeated.as_ref().unwrap_or(draft);
+            let submitted = tokio::select! {
+                submitted = submit_draft(self.client, draft, spec) => submitted?,
+                () = interrupt.wait() => return Err(self.interrupted_early()),
+            };
+            let time_left = reupload.time_left(self.timeout);
+            let job = self.follow(submitted.job, time_left, interrupt).await?;
+            repeated = reupload
+                .next_draft(self.app, self.client, draft, &job)
+                .await;
+            if repeated.is_none() {
+                return Ok((submitted, job));
+            }
+        }
     }
 
     /// Prints the job if JSON is wanted. It names no place that is deleted when this command ends.
@@ -326,11 +375,7 @@ impl Run<'_> {
     ) -> Result<(), Failure> {
         let host = host::identity();
         let spec = draft.spec(output.output(&host), &host)?;
-        let submitted = tokio::select! {
-            submitted = submit_draft(self.client, draft, &spec) => submitted?,
-            () = interrupt.wait() => return Err(self.interrupted_early()),
-        };
-        let job = self.follow(submitted.job, interrupt).await?;
+        let (submitted, job) = self.submit_and_follow(draft, &spec, interrupt).await?;
         self.print_json(draft, &job).await?;
         self.check_end(draft, &job).await?;
         // The summary goes first: what follows may be long, or end at a closed pipe.
@@ -379,9 +424,14 @@ impl Run<'_> {
     }
 
     /// Waits for the job's end. Ctrl-C cancels the job, because it runs in the foreground.
-    async fn follow(&self, job: JobId, interrupt: &mut Interrupt) -> Result<JobView, Failure> {
+    async fn follow(
+        &self,
+        job: JobId,
+        time_left: Option<TimeSpan>,
+        interrupt: &mut Interrupt,
+    ) -> Result<JobView, Failure> {
         let (app, progress) = (self.app, Progress::new(self.app));
-        match follow(app, self.client, job, self.timeout, progress, interrupt).await? {
+        match follow(app, self.client, job, time_left, progress, interrupt).await? {
             Ended::Final(view) => Ok(*view),
             Ended::Interrupted if self.embedded.is_some() => Err(interrupted("the job")),
             Ended::Interrupted => {

@@ -14,15 +14,18 @@ use super::fetch::{Fetch, until_fetched};
 use super::fit::{check_level, fit_to_cluster, note_missing_secrets};
 use super::input_names;
 use super::remarks::note_early;
+use super::reupload::Reupload;
 use super::upload::{UploadScope, upload};
 use crate::app::App;
+use crate::app::follow::follow;
 use crate::app::progress::Progress;
 use crate::args::FlagSources;
 use crate::args::job::SubmitArgs;
 use crate::commands::data::uploads::Uploads;
-use crate::commands::job::{summary, wait_for};
+use crate::commands::job::{end_of, summary};
 use crate::draft::paths;
 use crate::draft::{Draft, piped};
+use crate::process::signals::Interrupt;
 
 /// Submits, and waits when asked to.
 pub async fn submit(app: &App, args: SubmitArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
@@ -48,25 +51,36 @@ pub async fn submit_as(
     let is_file = |path: &&Path| !piped::is_piped(path);
     let files: Vec<&Path> = draft.files_of_this_host().filter(is_file).collect();
     let needs_upload = needs_upload(&client, &files).await?;
-    let (submitted, fetched) =
-        upload_and_submit(app, &client, &mut draft, needs_upload, waits).await?;
-    if !submitted.created {
-        app.note(&format!(
-            "{} was submitted before with this key",
-            submitted.job
-        ));
-    }
-    if !waits {
-        return app.show(&submitted, submitted.job, &submitted.job.to_string());
-    }
-    if !app.print.is_json() {
-        app.data(&format!("{}\n", submitted.job))?;
-    }
-    let waiting = wait_for(app, &client, submitted.job, timeout, Progress::new(app));
-    let mut job = if fetched.is_some() {
-        until_fetched(app, &client, submitted.job, waiting).await?
-    } else {
-        waiting.await?
+    let mut reupload = Reupload::new(&draft);
+    let (mut job, fetched) = loop {
+        let (submitted, fetched) =
+            upload_and_submit(app, &client, &mut draft, needs_upload, waits).await?;
+        reupload.remove_obsolete(&client).await;
+        let id = submitted.job;
+        if !submitted.created {
+            app.note(&format!("{id} was submitted before with this key"));
+        }
+        if !waits {
+            return app.show(&submitted, id, &id.to_string());
+        }
+        if !app.print.is_json() {
+            app.data(&format!("{id}\n"))?;
+        }
+        let time_left = reupload.time_left(timeout);
+        let waiting = async {
+            let (progress, mut interrupt) = (Progress::new(app), Interrupt::new()?);
+            let ended = follow(app, &client, id, time_left, progress, &mut interrupt).await?;
+            end_of(id, timeout, ended)
+        };
+        let job = if fetched.is_some() {
+            until_fetched(app, &client, id, waiting).await?
+        } else {
+            waiting.await?
+        };
+        match reupload.next_draft(app, &client, &draft, &job).await {
+            Some(next) => draft = next,
+            None => break (job, fetched),
+        }
     };
     if let Some(fetch) = &fetched {
         fetch.add_details(app, &client, &mut job).await;

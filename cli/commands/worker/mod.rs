@@ -9,8 +9,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use vivat_client::host::host_name;
+use vivat_client::{ClientOptions, FallbackCondition, LeaderClient};
 use vivat_files::secrets::Secrets;
 use vivat_identity::files::{self, IDENTITY_FILE};
 use vivat_identity::{Credential, Fingerprint};
@@ -24,11 +24,11 @@ use vivat_worker::{DirError, Listen, Worker, WorkerConfig};
 
 use crate::access::identity;
 use crate::access::joining::{Invitation, own_address, retry_for};
+use crate::access::masters::{self, MasterList};
 use crate::app::App;
 use crate::args::amounts::{MEMORY_DEFAULT, Memory};
 use crate::args::process::WorkerArgs;
 use crate::args::secrets::SecretsArgs;
-use crate::process::control_socket::{self, Question};
 use crate::process::parent;
 use crate::process::signals::Interrupt;
 
@@ -72,21 +72,7 @@ pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
         }
     })?;
     tracing::info!(address = worker.address(), "worker started");
-    let (registered, disk) = (worker.registered(), dir.clone());
-    let _control_socket = control_socket::open(&dir, move |question| {
-        let is_registered = registered.borrow().is_some();
-        let answer = match question {
-            Question::Live => Ok("alive".to_owned()),
-            Question::Ready if vivat_engine::disk::is_full(&disk) => Err(format!(
-                "the disk of {} is full: free some of it",
-                disk.display()
-            )),
-            Question::Ready if is_registered => Ok("registered".to_owned()),
-            Question::Ready => Err("not registered: no leader has answered yet".to_owned()),
-            Question::StepDown => Err("a worker has no leadership".to_owned()),
-        };
-        std::future::ready(answer).boxed()
-    });
+    let _control_socket = super::health::open_socket(&worker, &dir);
     tokio::select! {
         broke = worker.join() => return Err(ended(broke)),
         () = interrupt.wait() => {}
@@ -193,23 +179,63 @@ fn warn_of_other_authority(file: &Path, invitation: &Invitation) {
     }
 }
 
-async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
-    let invited = join(&args).await?;
-    let Some(cluster) = app.cluster.clone().or(invited) else {
+/// Joins the cluster if that is asked for. Returns the masters that were named, or else those that
+/// the worker remembers.
+async fn find_masters(app: &App, args: &WorkerArgs) -> Result<Vec<String>, Failure> {
+    let invited = join(args).await?;
+    if let Some(named) = app.cluster.clone().or(invited) {
+        return Ok(named);
+    }
+    let remembered = masters::remembered(&args.dir.join(IDENTITY_FILE));
+    if remembered.is_empty() {
         return Err(Failure::usage("a worker needs --cluster or --join").hint(
             "name its masters: --cluster HOST:PORT[,HOST:PORT...]; or repeat the --join of its \
              first start: it keeps its identity",
         ));
+    }
+    Ok(remembered)
+}
+
+/// Gives the worker its identity and the masters that it remembers, and keeps both up to date. A
+/// worker that has just joined waits a moment for the masters: it may know only one so far.
+async fn set_identity(
+    config: &mut WorkerConfig,
+    file: PathBuf,
+    has_joined: bool,
+) -> Result<(), Failure> {
+    let transport = identity::transport(&file)?;
+    config.environment.transport = transport.clone();
+    let options = ClientOptions {
+        transport,
+        ..ClientOptions::default()
     };
+    let client = LeaderClient::new(config.cluster.clone(), options);
+    if let Some(list) = MasterList::open(&file, &config.cluster, FallbackCondition::NoLeader) {
+        client.set_fallback(list.fallback());
+        let refresh = list.keep_current(client.clone());
+        if has_joined {
+            refresh.finish().await;
+        }
+        config.cluster = client.endpoints();
+    }
+    identity::renew(&client, file);
+    Ok(())
+}
+
+async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
+    let identity = args.dir.join(IDENTITY_FILE);
+    let had_identity = identity.exists();
+    let cluster = find_masters(app, &args).await?;
     let labels = args.label_map();
     let slots = args.slots_or_default();
     let slot_bytes = args.memory.bytes() / u64::from(slots);
-    let identity = args.dir.join(IDENTITY_FILE);
     let in_party = args.joining.party_password_file.is_some() || args.dir.join(PARTY_FILE).exists();
     let listen = match &args.listen {
         Some(listen) => resolve("listen", listen).await?,
         None if identity.exists() => {
-            let own = own_address(&cluster).await;
+            // The name of a dead master may have no address any more.
+            let known = [cluster.clone(), masters::remembered(&identity)].concat();
+            let own = own_address(&known).await;
             SocketAddr::new(own.unwrap_or(Ipv4Addr::LOCALHOST.into()), 0)
         }
         None => SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0),
@@ -221,9 +247,7 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
     let mut config = WorkerConfig::new(args.dir, cluster);
     config.metrics = metrics;
     if identity.exists() {
-        let transport = identity::transport(&identity)?;
-        identity::renew(&transport, identity, config.cluster.clone());
-        config.environment.transport = transport;
+        set_identity(&mut config, identity, !had_identity).await?;
     }
     config.slots = slots;
     config.spare_slot = args.spare_slot;

@@ -3,7 +3,7 @@
 //! Credentials are checked before anything is proposed to the log. Every join request is counted
 //! and logged, without its secret.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
@@ -11,11 +11,14 @@ use vivat_core::command::{AdmissionCommand, JoinProof, Party, Rejection, Reply, 
 use vivat_core::state::{Member, MemberKey, Token};
 use vivat_core::{Level, State};
 use vivat_identity::party::PasswordKey;
-use vivat_identity::{Authority, IdentityError, Validity, key_digest, sha256};
+use vivat_identity::{
+    Authority, CertificateDer, EXPIRED_CERTIFICATE_HEADER, IdentityError, Validity, key_digest,
+    renewable_admin, sha256,
+};
 use vivat_proto::error::{WireError, required};
 use vivat_proto::v1;
 use vivat_proto::v1::enrolment_service_server::EnrolmentService;
-use vivat_shared::caller::{Caller, Principal};
+use vivat_shared::caller::{Caller, Holder, Principal};
 use vivat_shared::identity::{Access, Identity, JOBS_OWNER, Name, Role};
 use vivat_shared::joining::{Digest, JoinRefusal, TokenId};
 
@@ -113,10 +116,14 @@ impl EnrolmentService for Services {
     ) -> Result<Response<v1::RenewCertificateResponse>, Status> {
         let request = self.let_in(request)?;
         let shown = vivat_ground::caller(request.extensions()).ok();
+        let expired_admin = self.expired_admin(&request);
         let applicant = applicant(request.into_inner().applicant)?;
         let identity = &applicant.identity;
+        let was_admin = expired_admin
+            .is_some_and(|admin| admin.identity == *identity && admin.key == applicant.key);
         // A member may renew an expired certificate with the key that it joined with, because its
-        // machine may have been off. A caller that never joined needs a valid certificate.
+        // machine may have been off. A caller that never joined needs a valid certificate, or an
+        // admin's that has expired lately.
         let refused = self
             .look(|state| {
                 let admission = state.admission();
@@ -127,7 +134,8 @@ impl EnrolmentService for Services {
                     .member(&Principal::from(identity))
                     .is_some_and(|member| member.may_renew(identity.role, applicant.key));
                 let is_shown = shown == Some(Caller::Known(identity.clone()));
-                (!has_joined && !is_shown).then(|| format!("{identity} has not joined"))
+                let may_renew = has_joined || is_shown || was_admin;
+                (!may_renew).then(|| format!("{identity} has not joined"))
             })
             .await?;
         if let Some(problem) = refused {
@@ -311,6 +319,13 @@ impl Services {
         let refused = Status::resource_exhausted("too many calls from your address: wait a moment");
         self.metrics.refuse_call(refused.code());
         Err(refused)
+    }
+
+    /// Returns the admin whose expired certificate comes with a request, if it may be renewed.
+    fn expired_admin<T>(&self, request: &Request<T>) -> Option<Holder> {
+        let header = request.metadata().get_bin(EXPIRED_CERTIFICATE_HEADER)?;
+        let certificate = CertificateDer::from(header.to_bytes().ok()?.to_vec());
+        renewable_admin(self.authority.as_deref()?, &certificate, SystemTime::now())
     }
 
     /// Returns the party, with a linearizable read.

@@ -4,6 +4,7 @@
 //! in turn. A master that isn't the leader may name the leader. Only one such hint is followed per
 //! round. If the named master isn't the leader either, its own hint is ignored and the round
 //! continues. So two masters that name each other cost two tries and a pause, not an endless loop.
+//! The masters of the [`Fallback`] come at the end of a round.
 
 use std::future::Future;
 use std::sync::{Arc, LazyLock};
@@ -13,14 +14,15 @@ use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tonic::Status;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 use vivat_ground::relay;
 use vivat_identity::{Dialled, Refusal};
 
 use crate::backoff::Backoff;
 use crate::channels::Channels;
 use crate::error::{ClientError, TryOutcome, classify, is_distrust};
+use crate::fallback::Fallback;
 use crate::leadership::LeaderView;
 use crate::options::ClientOptions;
 
@@ -47,6 +49,7 @@ pub struct LeaderClient {
 struct Inner {
     configured: Vec<String>,
     learnt: Mutex<Vec<String>>,
+    fallback: Mutex<Fallback>,
     channels: Channels,
     options: ClientOptions,
     leadership: watch::Sender<LeaderView>,
@@ -62,6 +65,20 @@ enum TryError {
     Barred(Status),
     Again(Status),
     Refused(Status),
+}
+
+impl TryError {
+    /// Returns true if the master itself has answered.
+    fn is_answer(&self) -> bool {
+        match self {
+            Self::NotLeader { .. } | Self::Again(_) | Self::Refused(_) => true,
+            // Only the status of a broken connection has a source.
+            Self::NoAnswer(status) => {
+                status.code() == Code::Unavailable && std::error::Error::source(status).is_none()
+            }
+            Self::Barred(_) => false,
+        }
+    }
 }
 
 impl LeaderClient {
@@ -86,6 +103,7 @@ impl LeaderClient {
             inner: Arc::new(Inner {
                 configured,
                 learnt: Mutex::default(),
+                fallback: Mutex::default(),
                 channels: Channels::new(Dialled::Master, options.clone()),
                 options,
                 leadership: watch::Sender::new(LeaderView::default()),
@@ -108,9 +126,25 @@ impl LeaderClient {
     /// Returns all known masters: the configured ones first.
     #[must_use]
     pub fn endpoints(&self) -> Vec<String> {
+        let mut all = self.preferred();
+        all.extend(self.fallback_after(&all, false));
+        all
+    }
+
+    /// Returns the masters that are asked before those of the fallback.
+    fn preferred(&self) -> Vec<String> {
         let mut all = self.inner.configured.clone();
         all.extend(self.inner.learnt.lock().iter().cloned());
         all
+    }
+
+    fn fallback_after(&self, tried: &[String], has_answer: bool) -> Vec<String> {
+        self.inner.fallback.lock().after(tried, has_answer)
+    }
+
+    /// Replaces the masters that are asked after all others.
+    pub fn set_fallback(&self, fallback: Fallback) {
+        *self.inner.fallback.lock() = fallback;
     }
 
     /// Adds masters that a trusted answer named.
@@ -217,7 +251,7 @@ impl LeaderClient {
         F: Fn(Channel) -> Fut,
         Fut: Future<Output = Result<T, Status>>,
     {
-        let mut queue = self.endpoints();
+        let mut queue = self.preferred();
         queue.shuffle(&mut rand::rng());
         // Masters are taken from the end of the queue.
         if let Some(leader) = self.inner.leadership.borrow().endpoint.clone() {
@@ -228,7 +262,16 @@ impl LeaderClient {
         let mut tried: Vec<String> = Vec::with_capacity(queue.len());
         let mut miss = TryError::NoAnswer(Status::unavailable("no master is configured"));
         let (mut all_barred, mut distrust) = (true, None);
-        while let Some(endpoint) = queue.pop() {
+        let (mut has_answer, mut is_fallback) = (false, false);
+        loop {
+            if queue.is_empty() && !is_fallback {
+                is_fallback = true;
+                queue = self.fallback_after(&tried, has_answer);
+                queue.shuffle(&mut rand::rng());
+            }
+            let Some(endpoint) = queue.pop() else {
+                break;
+            };
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 break;
@@ -240,10 +283,12 @@ impl LeaderClient {
                 }
                 Err(miss) => miss,
             };
+            has_answer |= miss.is_answer() && self.inner.configured.contains(&endpoint);
             tried.push(endpoint);
             if let TryError::Barred(status) = &miss {
                 distrust = Some(status.clone());
-            } else {
+            } else if !is_fallback || !matches!(miss, TryError::NoAnswer(_)) {
+                // An outdated address must not delay the news that this client is refused.
                 all_barred = false;
             }
             if let TryError::NotLeader { hint } = &miss {
@@ -346,14 +391,20 @@ impl LeaderClient {
         Fut: Future<Output = Result<T, Status>>,
     {
         let (mut first, mut last, mut distrust) = (None, None, None);
-        let mut all_barred = true;
+        let (mut all_barred, mut has_answer) = (true, false);
+        let preferred = self.preferred();
         for endpoint in self.endpoints() {
+            let is_fallback = !preferred.contains(&endpoint);
+            if is_fallback && self.fallback_after(&preferred, has_answer).is_empty() {
+                break;
+            }
             let Some(built) = self.inner.channels.get(&endpoint) else {
                 continue;
             };
             match tokio::time::timeout(per_try, call(built.channel.clone())).await {
                 Ok(Ok(answer)) if is_enough(&answer) => return Ok(answer),
                 Ok(Ok(answer)) => {
+                    has_answer |= self.inner.configured.contains(&endpoint);
                     first = first.or(Some(answer));
                     continue;
                 }
@@ -361,11 +412,11 @@ impl LeaderClient {
                     TryOutcome::Final => return Err(ClientError::Refused(Box::new(status))),
                     TryOutcome::Barred(why) => distrust = Some(Box::new(barred(&endpoint, why))),
                     TryOutcome::NotLeader(_) | TryOutcome::Transport | TryOutcome::Again => {
-                        all_barred = false;
+                        all_barred &= is_fallback;
                         last = Some(Box::new(status));
                     }
                 },
-                Err(_elapsed) => all_barred = false,
+                Err(_elapsed) => all_barred &= is_fallback,
             }
             self.inner.channels.give_up(&endpoint, &built);
         }

@@ -17,6 +17,7 @@ mod credit;
 pub mod data;
 pub mod enrolment;
 mod error;
+mod fallback;
 pub mod host;
 mod jobs;
 pub mod json;
@@ -35,6 +36,7 @@ pub use cluster::{
 };
 pub use credit::CreditView;
 pub use error::{ClientError, Refusal};
+pub use fallback::{Fallback, FallbackCondition};
 pub use jobs::{Explanation, JobPage, Submitted, UnstoredJobs};
 pub use leader::LeaderClient;
 pub use leadership::LeaderView;

@@ -4,7 +4,9 @@
 use std::time::{Duration, Instant};
 
 use crate::fake::{self, Answer, FakeMaster, free_port};
-use vivat_client::{ClientError, ClientOptions, LeaderClient, Refusal};
+use vivat_client::{
+    ClientError, ClientOptions, Fallback, FallbackCondition, LeaderClient, Refusal,
+};
 use vivat_ground::Transport;
 use vivat_identity::FirstSeen;
 use vivat_proto::v1::error_detail::Kind;
@@ -101,6 +103,30 @@ async fn call_without_masters_ends_within_its_budget_and_names_them() {
     };
     assert_eq!(tried, [dead]);
     assert!(last.is_some());
+}
+
+#[tokio::test]
+async fn remembered_masters_are_asked_last_and_only_on_their_condition() {
+    let typed = FakeMaster::start(Answer::Lead(1));
+    let remembered = FakeMaster::start(Answer::Lead(2));
+    let client = |typed: String, condition| {
+        let client = LeaderClient::new(vec![typed], ClientOptions::default());
+        let masters = vec![remembered.endpoint()];
+        client.set_fallback(Fallback { masters, condition });
+        client
+    };
+    let of_context = client(typed.endpoint(), FallbackCondition::NoLeader);
+    assert_eq!(noop(&of_context, BUDGET).await.unwrap(), 1);
+
+    typed.answer(Answer::hint("", 3));
+    let explicit = client(typed.endpoint(), FallbackCondition::NoAnswer);
+    assert!(noop(&explicit, Duration::from_millis(200)).await.is_err());
+    assert_eq!(remembered.asked(), 0);
+    assert_eq!(noop(&of_context, BUDGET).await.unwrap(), 2);
+
+    let dead = format!("127.0.0.1:{}", free_port());
+    let explicit = client(dead, FallbackCondition::NoAnswer);
+    assert_eq!(noop(&explicit, BUDGET).await.unwrap(), 2);
 }
 
 /// A master may be gone while another one belongs to another cluster. Only this can be mended here.

@@ -19,7 +19,7 @@ use crate::leader::LeaderClient;
 use crate::services::Enrolment;
 
 pub use join::{JoinError, Joined, join_by_password, join_by_token};
-pub use renew::{keep_renewed, renew};
+pub use renew::{keep_renewed, keep_renewed_through, renew};
 
 pub use crate::services::enrolment_service;
 

@@ -3,15 +3,17 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use tonic::metadata::MetadataValue;
 use vivat_identity::{
-    CertificateDer, Credential, Fingerprint, FirstSeen, Keyring, PendingCredential, files,
+    CertificateDer, Credential, EXPIRED_CERTIFICATE_HEADER, Fingerprint, FirstSeen, Keyring,
+    PendingCredential, files,
 };
 use vivat_proto::v1;
 
 use super::join::{JoinError, applicant};
 use crate::leader::LeaderClient;
 use crate::options::ClientOptions;
-use crate::services::Enrolment;
+use crate::services::{Enrolment, timed};
 
 /// Longest pause between two checks of the clock, and between two tries.
 const LOOK: Duration = Duration::from_secs(10);
@@ -19,7 +21,8 @@ const LOOK: Duration = Duration::from_secs(10);
 const LOOKS_PER_LIFE: u32 = 50;
 
 /// Requests a new certificate for the same name and key. If the old certificate has expired, it
-/// isn't used for the connection: the signature with the key is proof enough.
+/// isn't used for the connection: the signature with the key is proof enough. The certificate is
+/// then sent with the request, because the cluster has no record of an admin who never joined.
 ///
 /// # Errors
 ///
@@ -46,10 +49,21 @@ pub async fn renew(
     };
     let client = LeaderClient::new(masters.to_vec(), options);
     let pending = PendingCredential::of(credential)?;
-    let request = v1::RenewCertificateRequest {
+    let message = v1::RenewCertificateRequest {
         applicant: Some(applicant(credential.identity(), pending.request()?)),
     };
-    let answer = client.ask(Enrolment::renew_certificate, request).await?;
+    let request = || {
+        let mut request = timed(message.clone(), client.options().try_timeout);
+        if is_over {
+            let expired = MetadataValue::from_bytes(credential.certificate());
+            let headers = request.metadata_mut();
+            headers.insert_bin(EXPIRED_CERTIFICATE_HEADER, expired);
+        }
+        request
+    };
+    let answer = client
+        .ask_with(Enrolment::renew_certificate, request)
+        .await?;
     let certificate = answer.credentials.unwrap_or_default().certificate;
     let certificate = CertificateDer::from(certificate.to_vec());
     Ok(pending.accept(certificate, credential.authority().clone())?)
@@ -62,11 +76,16 @@ pub async fn keep_renewed(
     masters: Vec<String>,
     options: ClientOptions,
 ) {
+    keep_renewed_through(keyring, path, LeaderClient::new(masters, options)).await;
+}
+
+/// Like [`keep_renewed`], with the masters that `client` knows at the time of each renewal.
+pub async fn keep_renewed_through(keyring: Keyring, path: &Path, client: LeaderClient) {
     loop {
         let credential = keyring.current();
         let validity = credential.validity();
         if validity.renewal() <= SystemTime::now() {
-            let renewed = renew(&masters, &credential, options.clone()).await;
+            let renewed = renew(&client.endpoints(), &credential, client.options().clone()).await;
             let kept = renewed.and_then(|renewed| {
                 files::replace(path, &renewed.to_pem())?;
                 Ok(keyring.replace(renewed)?)
