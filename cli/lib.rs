@@ -230,10 +230,12 @@ fn run(invocation: Invocation) -> ExitCode {
             .build()
             .map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
         let result = runtime.block_on(async {
-            match commands::dispatch(&app, cli.command, &given).await {
+            let result = match commands::dispatch(&app, cli.command, &given).await {
                 Ok(()) => Ok(()),
                 Err(failure) => Err(app::name_workers(&app, failure).await),
-            }
+            };
+            app.finish().await;
+            result
         });
         // What still runs on blocking threads ends with the process.
         threads::drop_in_background(runtime);

@@ -307,6 +307,7 @@ where
 
 #[cfg(test)]
 mod tests {
+    use vivat_shared::health::{HealthCause, HealthStatus};
     use vivat_shared::ids::NodeId;
 
     use super::*;
@@ -322,12 +323,19 @@ mod tests {
     fn metrics_have_the_prefix_and_the_levels_of_the_moment() {
         let metrics = Metrics::default();
         metrics.attempts_finished(true).inc();
+        let frozen = Health {
+            status: HealthStatus::Unhealthy,
+            cause: HealthCause::Disk,
+            reason: "its disk does not answer".to_owned(),
+            since_ms: 0,
+        };
         let snapshot = Snapshot {
             term: 7,
             seat: 1,
             certificate_until: Some(1_795_000_000),
             jobs: vec![("running", 2)],
             stragglers: vec![(Seat(2), STRAGGLER)],
+            unhealthy: vec![(WorkerId(3), frozen)],
             ..Snapshot::default()
         };
         let body = metrics.render(&snapshot).unwrap();
@@ -338,6 +346,11 @@ mod tests {
         assert!(body.contains(not_following), "{body}");
         let expiry = r#"vivat_master_certificate_expiry_timestamp_seconds{seat="1"} 1795000000"#;
         assert!(body.contains(expiry), "{body}");
+        let unhealthy = r#"{worker="worker-3",status="unhealthy",cause="disk"} 1"#;
+        assert!(
+            body.contains(&format!("vivat_master_workers_unhealthy{unhealthy}")),
+            "{body}"
+        );
         let healthy = metrics.render(&Snapshot::default()).unwrap();
         assert!(!healthy.contains("not_following_ms{"), "{healthy}");
         assert!(

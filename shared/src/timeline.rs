@@ -113,7 +113,10 @@ impl KillReason {
                 "table",
                 "another writer changed rows that the query had read",
             ),
-            Self::Stalled => ("stalled", "it made no progress, or its worker was unhealthy"),
+            Self::Stalled => (
+                "stalled",
+                "it made no progress, or its worker was unhealthy",
+            ),
             Self::OtherVersion => ("version", "two workers plan the query differently"),
             Self::LostStage => (
                 "lost-stage",

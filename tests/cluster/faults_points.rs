@@ -258,7 +258,7 @@ fn no_place_in_the_sources_is_left_out() {
         &ROUND_POINTS,
         &crate::delta_loads::POINTS,
         &[BLOCK_POINT, crate::leaving::COPY_POINT],
-        &[crate::sql_stages::POINT],
+        &[crate::sql_stages::POINT, crate::half_broken::DISK_POINT],
     ]
     .concat();
     let tried: BTreeSet<String> = tried.into_iter().map(str::to_owned).collect();

@@ -13,6 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use vivat_core::limits::MISSED_AGAIN_AFTER_MS;
 use vivat_shared::health::{SPEED_SET_BY_TESTS, STALLED_AFTER_MS};
 use vivat_testkit::mounts::{BrokenMount, Change, LoopDisk, as_seen_by, own_mounts};
 
@@ -27,6 +28,8 @@ use crate::harness::{
 /// An attempt then stalls in three seconds, and a worker returns in six.
 const SPEED: u32 = 10;
 const BAD: usize = 0;
+/// The failpoint in a worker's check of its disk.
+pub const DISK_POINT: &str = "disk-check";
 const TO_BAD_WORKER: &str = "--policy=round-robin";
 /// A fault must strike within so many jobs.
 const JOBS_MAX: usize = 10;
@@ -253,9 +256,12 @@ fn load_whose_planner_sees_an_empty_folder_loads_the_new_files() {
     load(&cluster, 1);
 
     let _empty = break_mount(&mut cluster, "logs", BrokenMount::Empty);
-    repeat_until("a remark", |number| {
-        overruling(&load(&cluster, number + 2)).is_some()
-    });
+    let mut files = 2..;
+    let mut is_overruled = |_| overruling(&load(&cluster, files.next().unwrap_or(0))).is_some();
+    repeat_until("a remark", &mut is_overruled);
+    // Only the same absence after this time marks the worker.
+    thread::sleep(Duration::from_millis(MISSED_AGAIN_AFTER_MS));
+    repeat_until("a second remark", &mut is_overruled);
     await_verdict(&cluster, "impaired", "overruled");
 }
 
@@ -426,6 +432,14 @@ fn assert_disk_is_named(cluster: &Cluster) {
     run(cluster, "health --dir worker-0", EXIT_UNAVAILABLE);
     run(cluster, "health --dir worker-1", 0);
     cluster.assert_serves_another_job();
+}
+
+#[test]
+fn worker_whose_check_of_the_disk_hangs_is_left_out_and_fails_its_probe() {
+    let cluster = start(&fast());
+    let hang = cluster.worker_orders(BAD).hang_at(DISK_POINT);
+    assert_disk_is_named(&cluster);
+    assert!(hang.has_struck());
 }
 
 #[test]

@@ -16,11 +16,11 @@ use vivat_shared::secrets;
 use vivat_shared::shown::shown;
 use vivat_shared::stage::part_suffix;
 use vivat_shared::table_output::TableOutput;
-use vivat_shared::task_settings::writes_files;
+use vivat_shared::task_settings::{outage_wait_ms, writes_files};
 use vivat_shared::view::JobView;
 use vivat_view::failure::Failure;
 use vivat_view::hints::check_success;
-use vivat_view::quantity::ByteSize;
+use vivat_view::quantity::{ByteSize, TimeSpan};
 use vivat_view::query::{is_query, other_format};
 
 use crate::app::App;
@@ -29,6 +29,7 @@ use crate::commands::data;
 use crate::commands::result::aligned::{self, Style};
 use crate::commands::result::parts;
 use crate::commands::result::table_file::{self, StoredTable};
+use crate::draft::outages::wait_for_stores;
 
 /// A result is fetched whole before a terminal shows it as a table.
 const SHOWN_BYTES_MAX: u64 = 256 << 20;
@@ -43,6 +44,8 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
         return Err(Failure::usage(format!("the result is a table in {place}"))
             .hint(format!("vivat sql \"select * from '{place}'\"")));
     }
+    let first = spec.as_ref().and_then(|spec| spec.steps.first());
+    let _wait = wait_for_stores(app, first.map(outage_wait_ms).map(TimeSpan::from_ms));
     if is_replaced(client, &view, spec.as_ref()).await? {
         let message = format!(
             "the result of {job} in {} was replaced",

@@ -193,6 +193,16 @@ pub const DOUBTED_TASKS_MAX: usize = 256;
 /// That worker's control slot may be taken for good, and a typo must still fail.
 pub const OPINION_WAIT_MS: u64 = 30_000;
 
+/// Places that are remembered for a worker which has wrongly found them absent.
+pub const MISSED_PLACES_MAX: usize = 8;
+
+/// A worker that misses such a place again after this many milliseconds is impaired. Jobs that have
+/// started together are past their plans by then.
+pub const MISSED_AGAIN_AFTER_MS: u64 = 5_000;
+
+/// For how long such a place is remembered, in milliseconds: two days, so that a daily load counts.
+pub const MISSED_MEMORY_MS: u64 = 2 * 24 * 60 * 60 * 1_000;
+
 /// The pause before a store that is away is tried again, in milliseconds. Each further pause is
 /// twice as long.
 pub const STORE_PAUSE_MIN_MS: u64 = 2_000;

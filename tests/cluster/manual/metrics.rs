@@ -16,6 +16,8 @@ fn documented() -> BTreeSet<String> {
         .filter_map(|line| line.split('|').nth(1))
         .flat_map(|cell| cell.split('`'))
         .filter(|word| word.starts_with("vivat_"))
+        // It needs a broken worker. A unit test of the master has its name.
+        .filter(|word| !word.starts_with("vivat_master_workers_unhealthy"))
         .map(str::to_owned)
         .collect()
 }

@@ -12,8 +12,9 @@ use vivat_engine::activity::Activity;
 use vivat_engine::{CancelFlag, Progress};
 use vivat_files::remote::Requests;
 use vivat_shared::attempt::Work;
+use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::{has_side_effects, runs_commands};
-use vivat_shared::details::{Detail, Details};
+use vivat_shared::details::{Detail, Details, GrantTerms};
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, ClusterId, DatasetId, TaskKind, WorkerEpoch};
 use vivat_shared::job::JobSpec;
@@ -91,6 +92,22 @@ impl Grant {
     pub(crate) fn tell_answered_stores(&self) {
         for answered in self.requests.answered() {
             self.tell(&answered);
+        }
+    }
+
+    /// Returns an error if a plan has gone on although a store refused to serve it. A plan leaves
+    /// out what it cannot sample, so it would have guessed types and splits without those files.
+    pub(crate) fn check_plan_was_served(&self) -> Result<(), FailureCause> {
+        let waits = self.details.get::<GrantTerms>();
+        if !waits.is_some_and(|terms| terms.waits_for_stores) {
+            return Ok(());
+        }
+        match self.requests.outage() {
+            Some(outage) if outage.is_certain => Err(FailureCause::InputUnreachable {
+                path: outage.store,
+                detail: outage.answer,
+            }),
+            Some(_) | None => Ok(()),
         }
     }
 

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use vivat_engine::activity::{Actor, Context};
+use vivat_shared::attempt::Outcome;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, TaskKind};
 use vivat_shared::threads::{self, Thread};
@@ -220,7 +221,12 @@ impl Slots {
         caught(|| {
             self.admit(started, log)?;
             let attempt = Attempt::new(&started.grant, slot, log, &self.services)?;
-            dispatch(&attempt, started.fetched.as_ref(), send)
+            let outcome = dispatch(&attempt, started.fetched.as_ref(), send)?;
+            // A plan of maps was checked before its last chunk.
+            if matches!(outcome, Outcome::Staged(_)) {
+                started.grant.check_plan_was_served()?;
+            }
+            Ok(outcome)
         })
     }
 

@@ -30,6 +30,7 @@ pub(super) async fn send_chunk(
     seal: Option<&Outcome>,
 ) -> Result<(), Fault> {
     if seal.is_some() {
+        grant.check_plan_was_served()?;
         grant.tell_answered_stores();
     }
     let (files, splits) = chunk_to_wire(content);

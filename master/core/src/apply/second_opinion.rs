@@ -6,7 +6,7 @@
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::{Absence, Inputs, OverruledWorker, StoreOutage};
-use vivat_shared::ids::{TaskId, TaskKind, WorkerId};
+use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerId};
 use vivat_shared::limits::STATUS_BYTES_MAX;
 use vivat_shared::run_time::RunReport;
 use vivat_shared::shown::{shorten, shown};
@@ -104,8 +104,7 @@ pub(super) fn settle_opinions(state: &mut State, task: TaskId, witness: WorkerId
     if state.level < Level::V0_6 {
         return;
     }
-    let (job, age_ms) = (task.round.job, state.age_ms);
-    let Some(active) = state.active_mut(job) else {
+    let Some(active) = state.active_mut(task.round.job) else {
         return;
     };
     if task.kind == TaskKind::Plan {
@@ -113,41 +112,55 @@ pub(super) fn settle_opinions(state: &mut State, task: TaskId, witness: WorkerId
     }
 
     for opinion in active.opinions.settle(task) {
-        let Some(saw) = refuted(&opinion, run).filter(|_| opinion.worker != witness) else {
-            continue;
-        };
-        if let Some(active) = state.active_mut(job) {
-            active.opinions.overruled.insert(opinion.worker);
-        }
-        if let Some(reported) = state.reported_mut(job) {
-            reported.lasting.add(&OverruledWorker {
-                worker: opinion.worker.0,
-                saw,
-                witness: witness.0,
-            });
-        }
-        if state.is_registered(opinion.worker) {
-            let overruling = Overruling {
-                job,
-                witness,
-                age_ms,
-            };
-            state.health.overruled.insert(opinion.worker, overruling);
+        if opinion.worker != witness
+            && let Some(subject) = refuted_subject(&opinion, run)
+        {
+            overrule(state, task.round.job, &opinion, subject, witness);
         }
     }
 }
 
-/// Returns what an opinion has claimed and an accepted report refutes; `None` if they agree.
-fn refuted(opinion: &Opinion, accepted: &RunReport) -> Option<String> {
-    if opinion.is_failure {
-        // Under `--keep-going`, the accepted attempt may have failed on the same input.
-        let has_failed_too = accepted.details.sums::<Inputs>().failed > 0;
-        return (!has_failed_too).then(|| opinion.saw.clone());
+/// Returns what a worker has missed and an accepted attempt has not; `None` if they agree.
+fn refuted_subject<'o>(opinion: &'o Opinion, accepted: &RunReport) -> Option<&'o str> {
+    // Under `--keep-going`, the accepted attempt may have failed on the same input.
+    if opinion.is_failure && accepted.details.sums::<Inputs>().failed > 0 {
+        return None;
     }
     let confirmed = absences(accepted);
     let mut subjects = opinion.subjects.iter();
-    let found = subjects.find(|subject| !confirmed.contains(subject))?;
-    Some(describe_absence(found))
+    let subject = subjects.find(|subject| opinion.is_failure || !confirmed.contains(subject))?;
+    Some(subject)
+}
+
+/// Makes the job avoid a worker and say why, and leaves the evidence for the leader.
+fn overrule(state: &mut State, job: JobId, opinion: &Opinion, subject: &str, witness: WorkerId) {
+    let (worker, age_ms) = (opinion.worker, state.age_ms);
+    if let Some(active) = state.active_mut(job) {
+        active.opinions.overruled.insert(worker);
+    }
+    let saw = if opinion.is_failure {
+        opinion.saw.clone()
+    } else {
+        describe_absence(subject)
+    };
+    if let Some(reported) = state.reported_mut(job) {
+        reported.lasting.add(&OverruledWorker {
+            worker: worker.0,
+            saw,
+            witness: witness.0,
+        });
+    }
+
+    if state.is_registered(worker)
+        && (opinion.is_failure || state.health.note_missed(worker, &bounded(subject), age_ms))
+    {
+        let overruling = Overruling {
+            job,
+            witness,
+            age_ms,
+        };
+        state.health.overruled.insert(worker, overruling);
+    }
 }
 
 fn absences(run: &RunReport) -> Vec<String> {

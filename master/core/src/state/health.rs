@@ -7,6 +7,7 @@ use vivat_shared::health::{Health, HealthCause, HealthStatus};
 use vivat_shared::ids::{JobId, WorkerId};
 
 use super::State;
+use crate::limits::{MISSED_AGAIN_AFTER_MS, MISSED_MEMORY_MS, MISSED_PLACES_MAX};
 
 /// The records of the workers that are not simply healthy. They stay empty below level 5.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -14,6 +15,8 @@ pub struct HealthRecords {
     records: BTreeMap<WorkerId, Health>,
     /// The last time that each worker was overruled. The leader makes a record of a recent one.
     pub(crate) overruled: BTreeMap<WorkerId, Overruling>,
+    /// The places that each worker has wrongly found absent, with the age at the first time.
+    missed: BTreeMap<WorkerId, BTreeMap<String, u64>>,
 }
 
 /// A task has succeeded on one worker, after another had seen something in its way.
@@ -78,10 +81,24 @@ impl HealthRecords {
         };
     }
 
+    /// Records that a worker has found nothing where the next one has. Returns true if it has done
+    /// so before, a while ago. Once is no evidence: another job may have filled the place between
+    /// the two plans.
+    pub(crate) fn note_missed(&mut self, worker: WorkerId, place: &str, age_ms: u64) -> bool {
+        let places = self.missed.entry(worker).or_default();
+        places.retain(|_, first_ms| age_ms < *first_ms + MISSED_MEMORY_MS);
+        if places.len() >= MISSED_PLACES_MAX && !places.contains_key(place) {
+            places.pop_last();
+        }
+        let first_ms = *places.entry(place.to_owned()).or_insert(age_ms);
+        age_ms >= first_ms + MISSED_AGAIN_AFTER_MS
+    }
+
     /// Drops everything about a worker whose epoch has ended.
     pub(crate) fn forget(&mut self, worker: WorkerId) {
         self.records.remove(&worker);
         self.overruled.remove(&worker);
+        self.missed.remove(&worker);
     }
 }
 

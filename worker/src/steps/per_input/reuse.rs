@@ -3,6 +3,7 @@
 use std::thread;
 
 use vivat_engine::FileProgram;
+use vivat_engine::cpu;
 use vivat_files::output::{Contents, Prepared};
 use vivat_files::results::{Journal, Recipe, Record, check_distinct};
 use vivat_files::reuse::{Earlier, Input, Reason};
@@ -34,7 +35,8 @@ pub(super) fn list_beside_output<T>(
         return (list(), None);
     }
     thread::scope(|scope| {
-        let other = threads::named("output").spawn_scoped(scope, || prepare_output(attempt));
+        let prepare = cpu::delegated(|| prepare_output(attempt));
+        let other = threads::named("output").spawn_scoped(scope, prepare);
         (list(), other.ok().map(threads::ScopedThread::join))
     })
 }

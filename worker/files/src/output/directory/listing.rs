@@ -7,6 +7,7 @@ use std::{io, thread};
 
 use rustix::fs::{Access, access};
 use rustix::process::geteuid;
+use vivat_engine::cpu;
 use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::shown::shown;
 use vivat_shared::threads;
@@ -139,7 +140,8 @@ pub(super) fn tree_contents(root: &Path) -> io::Result<Contents> {
     look_up_again(&root.join(MANIFEST));
     if fs::metadata(root.join(MANIFEST)).is_ok_and(|file| file.len() > LARGE_MANIFEST_BYTES) {
         contents.result = thread::scope(|scope| {
-            let reader = threads::named("manifest").spawn_scoped(scope, || Manifest::read(root))?;
+            let read = cpu::delegated(|| Manifest::read(root));
+            let reader = threads::named("manifest").spawn_scoped(scope, read)?;
             walk(root, "", Depth::Result, &mut contents)?;
             reader.join()
         })?;

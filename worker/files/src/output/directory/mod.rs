@@ -35,6 +35,7 @@ use std::sync::Arc;
 use std::thread;
 
 use parking_lot::Mutex;
+use vivat_engine::cpu;
 use vivat_engine::disk::describe;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{is_contained, part_name};
@@ -95,7 +96,8 @@ impl Durability {
         thread::scope(|scope| {
             let threads = paths
                 .chunks(paths.len().div_ceil(SYNC_THREADS))
-                .map(|paths| threads::named("sync").spawn_scoped(scope, move || sync(paths)))
+                .map(|paths| cpu::delegated(move || sync(paths)))
+                .map(|sync| threads::named("sync").spawn_scoped(scope, sync))
                 .collect::<io::Result<Vec<_>>>()?;
             threads
                 .into_iter()

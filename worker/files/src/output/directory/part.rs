@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
+use vivat_engine::cpu;
 use vivat_shared::threads::{self, Thread};
 
 use super::Durability;
@@ -118,7 +119,7 @@ impl EarlySyncs {
         let thread = threads::named("part-sync");
         Ok(Self {
             requests,
-            thread: thread.spawn(sync)?,
+            thread: thread.spawn(cpu::delegated(sync))?,
         })
     }
 
