@@ -13,7 +13,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use vivat_core::limits::MISSED_AGAIN_AFTER_MS;
 use vivat_shared::health::{SPEED_SET_BY_TESTS, STALLED_AFTER_MS};
 use vivat_testkit::mounts::{BrokenMount, Change, LoopDisk, as_seen_by, own_mounts};
 
@@ -27,6 +26,8 @@ use crate::harness::{
 
 /// An attempt then stalls in three seconds, and a worker returns in six.
 const SPEED: u32 = 10;
+/// As in the limits of the masters. `SPEED` does not shorten it.
+const MISSED_AGAIN_AFTER_MS: u64 = 5_000;
 const BAD: usize = 0;
 /// The failpoint in a worker's check of its disk.
 pub const DISK_POINT: &str = "disk-check";
