@@ -49,10 +49,12 @@ pub enum Feature {
     SingleWriter,
     /// It replaces, deletes and compacts the rows of a Delta table, and changes its columns.
     TableUpkeep,
+    /// Its plans tell what they have found absent.
+    Absences,
 }
 
 impl Feature {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::CombinedFiles,
         Self::Tickets,
         Self::KeptTasks,
@@ -64,6 +66,7 @@ impl Feature {
         Self::CsvAnywhere,
         Self::SingleWriter,
         Self::TableUpkeep,
+        Self::Absences,
     ];
 
     fn word(self) -> &'static str {
@@ -79,6 +82,7 @@ impl Feature {
             Self::CsvAnywhere => "csv-anywhere",
             Self::SingleWriter => "single-writer",
             Self::TableUpkeep => "table-upkeep",
+            Self::Absences => "absences",
         }
     }
 
@@ -103,7 +107,8 @@ impl Feature {
             | Self::Handover
             | Self::OutputHashes
             | Self::DialectSplits
-            | Self::CsvAnywhere => false,
+            | Self::CsvAnywhere
+            | Self::Absences => false,
         }
     }
 }

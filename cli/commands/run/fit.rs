@@ -6,7 +6,7 @@ use vivat_master::Level;
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::features::{Features, LACKS_TABLES, needs_tables};
 use vivat_shared::resources::Resources;
-use vivat_shared::task_settings::{self, EARLIER, OUTAGE_WAIT, RUNNING_MAX, outage_wait_ms};
+use vivat_shared::task_settings::{self, EARLIER, OUTAGE_WAIT, RUNNING_MAX};
 use vivat_view::failure::{Failure, exit};
 
 use crate::app::App;
@@ -118,8 +118,7 @@ pub async fn check_level(client: &LeaderClient, draft: &Draft) -> Result<(), Fai
         .steps
         .iter()
         .any(|step| task_settings::has(step, RUNNING_MAX));
-    // Older masters never wait, which is what 0 asks for.
-    let waits = |step| task_settings::has(step, OUTAGE_WAIT) && outage_wait_ms(step) > 0;
+    let waits = |step| task_settings::has(step, OUTAGE_WAIT);
     let (flag, level) = if draft.steps.iter().any(waits) {
         ("--outage-wait", Level::V0_6)
     } else if has_limit {

@@ -120,9 +120,11 @@ impl Reupload {
         }
         match client.get_submitted_job(job.job_id).await {
             Ok((_, spec)) => {
-                let spec = spec.filter(|spec| spec.attempts_max == 1)?;
+                // The first attempt that succeeds is the plan.
+                let has_finished_tasks = job.attempts.succeeded > 1;
+                let spec = spec.filter(|spec| spec.attempts_max == 1 || has_finished_tasks)?;
                 let runs_once = spec.steps.iter().any(|step| has_side_effects(&spec, step));
-                runs_once.then(|| "with --max-attempts 1, no command may run twice".to_owned())
+                runs_once.then(|| "commands with side effects would run twice".to_owned())
             }
             Err(error) => Some(error.to_string()),
         }

@@ -211,5 +211,12 @@ pub const STORE_PAUSE_MIN_MS: u64 = 2_000;
 pub const STORE_PAUSE_MAX_MS: u64 = 30_000;
 
 /// A try that has not failed within this many milliseconds lets the job's other tasks begin. A
-/// refused call fails within five seconds, but a task that succeeds may take hours.
-pub const STORE_TRY_MS: u64 = 10_000;
+/// refused call fails within ten seconds, but a task that succeeds may take hours.
+pub const STORE_TRY_MS: u64 = 15_000;
+
+/// A store that has served a job for this many milliseconds was back, so a further failure begins a
+/// new wait.
+pub const STORE_BACK_MS: u64 = 60_000;
+
+/// How often that may happen while no task succeeds. One object may always fail.
+pub const STORE_RETURNS_MAX: u32 = 8;

@@ -325,7 +325,9 @@ impl Services {
     fn expired_admin<T>(&self, request: &Request<T>) -> Option<Holder> {
         let header = request.metadata().get_bin(EXPIRED_CERTIFICATE_HEADER)?;
         let certificate = CertificateDer::from(header.to_bytes().ok()?.to_vec());
-        renewable_admin(self.authority.as_deref()?, &certificate, SystemTime::now())
+        let since_ms = self.raft.read(State::renews_admins_since_ms)?;
+        let expiries = SystemTime::UNIX_EPOCH + Duration::from_millis(since_ms)..=SystemTime::now();
+        renewable_admin(self.authority.as_deref()?, &certificate, expiries)
     }
 
     /// Returns the party, with a linearizable read.

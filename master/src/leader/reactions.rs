@@ -100,8 +100,7 @@ impl Leader {
 
     /// Takes an accepted attempt as evidence about the health of workers.
     fn note_accepted(&self, attempt: AttemptId, worker: WorkerEpoch) {
-        let age_ms = self.raft.age_ms(self.term);
-        self.health.watch().note_accepted(attempt, worker, age_ms);
+        self.health.watch().note_accepted(attempt, worker);
         if attempt.task.kind == TaskKind::Plan {
             self.raft
                 .read(|state| self.health.watch().note_plan(state, attempt, worker.worker));

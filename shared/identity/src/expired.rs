@@ -4,6 +4,7 @@
 //! gets its identity from `vivat cluster init`, and nobody else could let it in again. Other issued
 //! identities end when they expire: whoever chose their life relies on that.
 
+use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
 
 use rustls::pki_types::CertificateDer;
@@ -23,8 +24,11 @@ const LIFE_MIN: Duration = Duration::from_secs(90 * 24 * 3_600);
 /// How long after its expiry a certificate counts. A forgotten file must not stay usable for ever.
 const GRACE: Duration = Duration::from_secs(90 * 24 * 3_600);
 
-/// Returns the identity and the key in a certificate, if it may be renewed at `now` although it has
-/// expired. That holds for a long-lived certificate of an admin that this authority has issued.
+/// Returns the identity and the key in a certificate, if it may be renewed although it has expired.
+/// That holds for a long-lived certificate of an admin that this authority has issued.
+///
+/// `expiries` ends now, and begins when the cluster got this rule. What expired before then was
+/// worthless, so nobody had a reason to revoke it.
 ///
 /// A certificate is no secret. The caller must check that the applicant has the key, and that
 /// neither the key nor the admin was revoked.
@@ -32,12 +36,16 @@ const GRACE: Duration = Duration::from_secs(90 * 24 * 3_600);
 pub fn renewable_admin(
     authority: &Authority,
     expired: &CertificateDer<'_>,
-    now: SystemTime,
+    expiries: RangeInclusive<SystemTime>,
 ) -> Option<Holder> {
+    let (earliest, now) = expiries.into_inner();
     let facts = certificate::read(expired).ok()?;
     let is_admin = facts.identity.role == Role::Client(Access::Admin);
     let expired_for = now.duration_since(facts.validity.until).unwrap_or_default();
     if !is_admin || facts.validity.life() < LIFE_MIN || expired_for > GRACE {
+        return None;
+    }
+    if facts.validity.until < earliest {
         return None;
     }
 
@@ -72,7 +80,8 @@ mod tests {
             let issued = issuer.credential(&identity.parse().unwrap(), validity);
             let issued = issued.unwrap();
             let now = SystemTime::now() + DAY * days_later;
-            let holder = renewable_admin(&own, issued.certificate(), now);
+            let holder = renewable_admin(&own, issued.certificate(), SystemTime::UNIX_EPOCH..=now);
+            assert!(renewable_admin(&own, issued.certificate(), now + DAY * 400..=now).is_none());
             assert_eq!(
                 holder.map(|holder| holder.key),
                 is_renewed.then(|| issued.key_digest()),
@@ -80,6 +89,8 @@ mod tests {
             );
         }
         let damaged = CertificateDer::from(vec![1, 2, 3]);
-        assert!(renewable_admin(&own, &damaged, SystemTime::now()).is_none());
+        assert!(
+            renewable_admin(&own, &damaged, SystemTime::UNIX_EPOCH..=SystemTime::now()).is_none()
+        );
     }
 }

@@ -9,7 +9,8 @@ use prost::Message;
 use super::{Detail, Rule, Scope};
 
 /// What the masters would do if this attempt could not go on. They send it with the grants of
-/// plans and of steps per input. An attempt without it has the last word.
+/// plans, of steps per input, and of jobs that wait for a store. An attempt without it has the last
+/// word.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct GrantTerms {
     /// Another worker would be asked about an [`Absence`], or about a failure that
@@ -22,6 +23,13 @@ pub struct GrantTerms {
     /// The job would wait after a [`StoreOutage`].
     #[prost(bool, tag = "3")]
     pub waits_for_stores: bool,
+    /// The paths and commands on which other workers have failed in this task. Long ones are cut,
+    /// and end with `…`.
+    #[prost(string, repeated, tag = "4")]
+    pub known_failed: Vec<String>,
+    /// The job waits for a store now. The task should ask it before it does any work.
+    #[prost(bool, tag = "5")]
+    pub is_store_away: bool,
 }
 
 impl Detail for GrantTerms {

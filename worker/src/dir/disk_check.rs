@@ -79,6 +79,10 @@ impl DiskCheck {
         state.failure.clone()
     }
 
+    pub(super) fn failure(&self) -> Option<String> {
+        self.0.lock().failure.clone()
+    }
+
     fn run(&self, write: impl FnOnce() -> io::Result<()>) {
         self.0.lock().writing = Some((Instant::now(), scaled(WRITE_TIME_MAX)));
         let failure = write().err().as_ref().and_then(describe);

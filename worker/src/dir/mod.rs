@@ -222,6 +222,11 @@ impl WorkerDir {
         self.disk_check.problem(Instant::now())
     }
 
+    /// Like [`Self::disk_problem`], but only if the write has returned an error.
+    pub(crate) fn disk_failure(&self) -> Option<String> {
+        self.disk_check.failure()
+    }
+
     /// Returns the worker's random id, which stays the same across restarts.
     pub(crate) fn uid(&self) -> &str {
         &self.uid

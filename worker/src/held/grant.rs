@@ -102,13 +102,17 @@ impl Grant {
         if !waits.is_some_and(|terms| terms.waits_for_stores) {
             return Ok(());
         }
-        match self.requests.outage() {
-            Some(outage) if outage.is_certain => Err(FailureCause::InputUnreachable {
+        let Some(outage) = self.requests.outage() else {
+            return Ok(());
+        };
+        let answered = self.requests.answered();
+        if outage.is_certain || answered.iter().any(|known| known.store == outage.store) {
+            return Err(FailureCause::InputUnreachable {
                 path: outage.store,
                 detail: outage.answer,
-            }),
-            Some(_) | None => Ok(()),
+            });
         }
+        Ok(())
     }
 
     /// Returns true if the attempt's commands must not run twice without need.

@@ -7,7 +7,7 @@ use vivat_failpoint::point;
 use vivat_files::output::{Output, StagedFile, TableFiles};
 use vivat_shared::attempt::counters::REDUCE_OUTPUT_BYTES;
 use vivat_shared::dataset::ReplicatedBlock;
-use vivat_shared::details::{UnguardedOutput, WrittenFiles};
+use vivat_shared::details::{GrantTerms, UnguardedOutput, WrittenFiles};
 use vivat_shared::ids::DatasetId;
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::names_results;
@@ -75,6 +75,13 @@ impl<'a> StagedPart<'a> {
             }
         } else {
             let output = required_output(attempt)?;
+            // Otherwise each try would do all its work, and run its commands, only to fail.
+            let terms = attempt.grant.details.get::<GrantTerms>();
+            if terms.is_some_and(|terms| terms.is_store_away) {
+                output
+                    .is_committed()
+                    .map_err(|cause| attempt.unless_stopped(cause))?;
+            }
             let file = if names_results(attempt.step) {
                 None
             } else {

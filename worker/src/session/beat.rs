@@ -15,7 +15,7 @@ use vivat_shared::ids::{AttemptId, DatasetId, JobId};
 use vivat_shared::view::WorkerLimit;
 
 use super::cleanup::Cleanup;
-use super::stillness::{StillnessWatch, is_between_commands};
+use super::stillness::StillnessWatch;
 use super::{Registration, Session, SessionEnd, after_error};
 use crate::health::DiskSpace;
 use crate::held::{Grant, Held};
@@ -67,7 +67,7 @@ impl Session {
                         passed = rand::random_range(0..answer.idle_beats);
                     }
                     idle_beats = answer.idle_beats;
-                    self.obey(answer, &mut cleanup);
+                    self.obey(answer, &mut cleanup, &stillness);
                 }
                 Err(error) => {
                     // The next leader should hear from this worker soon.
@@ -141,7 +141,12 @@ impl Session {
         }
     }
 
-    fn obey(&self, answer: v1::HeartbeatResponse, cleanup: &mut Cleanup) {
+    fn obey(
+        &self,
+        answer: v1::HeartbeatResponse,
+        cleanup: &mut Cleanup,
+        stillness: &StillnessWatch,
+    ) {
         self.leader.learn(answer.masters);
         self.blocks.learn_needs_tickets(answer.workers_need_tickets);
         let kill = attempts(answer.kill);
@@ -149,7 +154,7 @@ impl Session {
             tracing::debug!(attempts = kill.len(), "told to stop attempts");
             self.attempts.change(|held| held.kill(&kill));
         }
-        self.abandon(&attempts(answer.abandon));
+        self.abandon(&attempts(answer.abandon), stillness);
         self.peers.replace(answer.peers);
         self.health.learn_verdict(answer.health.map(Into::into));
         if let Some(told) = answer.shut_out {
@@ -163,14 +168,14 @@ impl Session {
         self.clean_up(jobs(answer.ended_jobs), jobs(answer.kept_jobs), cleanup);
     }
 
-    fn abandon(&self, attempts: &[AttemptId]) {
+    fn abandon(&self, attempts: &[AttemptId], stillness: &StillnessWatch) {
         if attempts.is_empty() {
             return;
         }
         tracing::debug!(attempts = attempts.len(), "told to abandon attempts");
         if self.dir.disk_problem().is_some() {
             for grant in self.attempts.read(Held::running) {
-                if attempts.contains(&grant.attempt) && is_between_commands(&grant) {
+                if attempts.contains(&grant.attempt) && stillness.is_lost_with_disk(&grant) {
                     grant.progress.abandon_anyway();
                 }
             }

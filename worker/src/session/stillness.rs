@@ -19,6 +19,8 @@ use crate::usage::ThreadUsage;
 
 /// The system is asked about one attempt at most this often.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+/// A slow disk may hold one sync for half a minute. That must not make commands run twice.
+const LOST_WITH_DISK_AFTER: Duration = Duration::from_secs(60);
 /// After a longer gap between two samples, the whole worker has probably been paused.
 const GAP_MAX: Duration = Duration::from_secs(5);
 /// Less processor time than this may be an error of rounding.
@@ -111,14 +113,22 @@ impl StillnessWatch {
             still_ms: u64::try_from(still.as_millis()).unwrap_or(u64::MAX),
             waits_for: watched.and_then(|watched| watched.waits_for),
             is_past_recall: grant.progress.is_past_recall()
-                && !(has_disk_problem && is_between_commands(grant)),
+                && !(has_disk_problem && self.is_lost_with_disk(grant)),
         }
+    }
+
+    /// Returns true if a task with side effects may run again because the worker's disk fails. Its
+    /// commands have ended, and it has long been unable to store their results.
+    pub(super) fn is_lost_with_disk(&self, grant: &Grant) -> bool {
+        let watched = self.attempts.get(&grant.attempt);
+        grant.spec.attempts_max > 1
+            && watched.is_some_and(|watched| watched.still >= scaled(LOST_WITH_DISK_AFTER))
+            && is_between_commands(grant)
     }
 }
 
-/// Returns true if a task with side effects runs no command now. While the worker's disk fails,
-/// such a task can be abandoned: it could never store its result.
-pub(super) fn is_between_commands(grant: &Grant) -> bool {
+/// Returns true if a task with side effects runs no command now.
+fn is_between_commands(grant: &Grant) -> bool {
     let has_ended = |actor: &Actor| match *actor {
         Actor::Command {
             supervisor,

@@ -33,6 +33,7 @@ fn assign(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, Rejectio
     let (now_ms, age_ms) = (context.state.now_ms, context.state.age_ms);
     let id = task.round.job;
     let local = is_local(context.state, grant);
+    let is_cut_off = context.state.health.is_cut_off(worker.worker);
     let job = context.state.job_mut(id).ok_or(Rejection::UnknownJob(id))?;
     let at_ms = job.since_submission_ms(age_ms);
     let active = job.active_mut().ok_or(Rejection::JobEnded(id))?;
@@ -48,6 +49,7 @@ fn assign(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, Rejectio
     };
     let number = number.ok_or(Rejection::NotGrantable(task))?;
     active.running += 1;
+    active.cut_off_runner = is_cut_off.then_some(worker.worker);
     if let Some(wait) = &mut active.store_wait {
         wait.note_grant(age_ms);
     }

@@ -39,7 +39,8 @@ pub(super) enum Charge {
 /// if the job has waited in vain for the store that has caused it.
 pub(super) fn take_failure(
     context: &mut Context<'_>,
-    (attempt, worker): (AttemptId, WorkerEpoch),
+    attempt: AttemptId,
+    worker: WorkerEpoch,
     failure: &AttemptFailure,
     run: &RunReport,
     given_up: Option<&StoreGivenUp>,
@@ -108,12 +109,17 @@ pub(super) fn fail(
     };
     job.counts.failed += 1;
 
+    let earlier_failures = job
+        .active()
+        .and_then(|active| active.table(attempt.task))
+        .map_or(0, |table| table.failures(attempt.task.index));
+    let is_last = earlier_failures.saturating_add(1) >= job.spec.attempts_max;
     let (loss, failures_max) = match charge {
         Charge::Usual | Charge::Final => (AttemptLoss::Failed, job.spec.attempts_max),
         Charge::Loss => (AttemptLoss::Moved, LOSSES_MAX),
         // If the next worker agrees, the job fails "at once", and not "after 2 attempts".
-        Charge::Opinion if failure.cause.is_final() => (AttemptLoss::Moved, LOSSES_MAX),
-        Charge::Opinion => (AttemptLoss::Failed, u8::MAX),
+        Charge::Opinion if failure.cause.is_final() || is_last => (AttemptLoss::Moved, LOSSES_MAX),
+        Charge::Opinion => (AttemptLoss::Failed, job.spec.attempts_max),
     };
     let AttemptId { task, number } = attempt;
     let failures = job

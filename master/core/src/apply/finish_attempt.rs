@@ -16,7 +16,8 @@ use super::Context;
 use super::append_blocks::known_holders;
 use super::effects::{
     LogOf, Lost, accept, charge_loss, end_job, end_work, input_of, keep_log, known_reason,
-    may_plan_maps_again, note_run, plan_again, plan_maps_again, release, reset_reduces, supersedes,
+    lose_segments, may_plan_maps_again, note_run, plan_again, plan_maps_again, release,
+    reset_reduces, supersedes,
 };
 use super::fail_attempt::{Charge, fail, tail, take_failure};
 use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
@@ -28,7 +29,7 @@ use super::skipped_records::note_skipped;
 use super::store_outage::{OutageResponse, note_outage};
 use crate::command::{Event, Rejection, Reply};
 use crate::state::timeline::SpanEnd;
-use crate::state::{Active, AttemptLoss, Job, JobEnd, State};
+use crate::state::{Active, AttemptLoss, Job, JobEnd, State, serves};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -43,7 +44,7 @@ pub(super) fn apply(
     context.state.check_live(attempt, worker)?;
     note_run(context.state, attempt, run);
     let outage = if matches!(outcome, Outcome::Failed(_)) {
-        note_outage(context.state, attempt.job(), run)
+        note_outage(context.state, attempt.task, worker.worker, run)
     } else {
         None
     };
@@ -140,9 +141,7 @@ fn take(
         }
         Outcome::Committed => finish_commit(context, attempt, worker, run),
         Outcome::Notified => Err(contradiction("nobody was to be told")),
-        Outcome::Failed(failure) => {
-            take_failure(context, (attempt, worker), failure, run, given_up)
-        }
+        Outcome::Failed(failure) => take_failure(context, attempt, worker, failure, run, given_up),
         Outcome::Killed => {
             stop(context, attempt, worker, run);
             Ok(())
@@ -230,6 +229,10 @@ fn finish_map(
     });
     if supersedes {
         reset_reduces(context, attempt.job());
+    }
+    // A worker that is cut off finishes maps until it hears of that.
+    if !serves(context.state, worker.worker, Some(attempt.job())) {
+        lose_segments(context, attempt.job(), worker, false);
     }
     Ok(())
 }

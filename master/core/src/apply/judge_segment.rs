@@ -67,7 +67,11 @@ fn has_others(state: &State, map: AttemptId, reporters: &BTreeSet<WorkerId>) -> 
         return false;
     };
     let mut workers = state.workers();
-    workers.any(|worker| state.may_grant_to(worker, job) && !reporters.contains(&worker.id))
+    workers.any(|worker| {
+        state.may_grant_to(worker, job)
+            && !state.health.is_unhealthy(worker.id)
+            && !reporters.contains(&worker.id)
+    })
 }
 
 /// Returns the suspicion that a probe was about, if a probe is due.

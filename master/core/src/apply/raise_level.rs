@@ -13,5 +13,9 @@ pub(super) fn apply(context: &mut Context<'_>, term: u64, to: Level) -> Result<R
         state.move_keys_to_owners();
         state.admission.list_joined_keys();
     }
+    let is_new = before == Level(0) && state.last_job == 0 && state.last_worker == 0;
+    if before < Level::V0_6 && state.level >= Level::V0_6 && !is_new {
+        state.upgraded_at_ms = state.now_ms;
+    }
     Ok(Reply::Done)
 }

@@ -6,13 +6,15 @@
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::{Absence, Inputs, OverruledWorker, StoreOutage};
+use vivat_shared::features::Feature;
 use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerId};
 use vivat_shared::limits::STATUS_BYTES_MAX;
 use vivat_shared::run_time::RunReport;
 use vivat_shared::shown::{shorten, shown};
+use vivat_shared::task_settings::{self, KEEP_GOING};
 
 use crate::level::Level;
-use crate::state::{Job, Opinion, Overruling, State, others_to_ask};
+use crate::state::{Claim, Job, Opinion, Overruling, State, others_to_ask, runs_once};
 
 /// What follows from a failure that may depend on the machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,11 +47,21 @@ pub(super) fn doubt_failure(
         return Doubt::None;
     }
 
+    let is_missing = matches!(
+        cause,
+        FailureCause::InputNotFound { .. } | FailureCause::CommandNotFound { .. }
+    );
+    // A plan that has found places absent itself proves nothing against others that have.
+    let claim = if is_missing || run.details.get::<Absence>().is_some() {
+        Claim::Missing
+    } else {
+        Claim::Unusable
+    };
     let opinion = Opinion {
         worker,
         subjects: vec![subject],
         saw: bounded(&cause.to_string()),
-        is_failure: true,
+        claim,
         age_ms: state.age_ms,
     };
     let active = state.active_mut(task.round.job);
@@ -65,8 +77,15 @@ fn is_last_word(state: &State, job: &Job, task: TaskId, worker: WorkerId, subjec
         return true;
     };
     let others = || others_to_ask(state, job, worker);
-    if !opinions.has_room_for(task, worker) || others().next().is_none() {
+    if !opinions.has_room_for(task, worker) || runs_once(job, task) {
         return true;
+    }
+    if others().next().is_none() {
+        // The other worker may have gone since the grant. Without that prospect, the next attempt
+        // leaves the input out.
+        return !job
+            .current_step()
+            .is_some_and(|step| task_settings::has(step, KEEP_GOING));
     }
     let is_confirmed = opinions
         .about(task)
@@ -74,6 +93,34 @@ fn is_last_word(state: &State, job: &Job, task: TaskId, worker: WorkerId, subjec
         .any(|earlier| earlier.subjects.iter().any(|known| known == subject));
     let planner = opinions.unasked_planner(task);
     is_confirmed && !others().any(|other| Some(other.id) == planner)
+}
+
+/// Records that one worker gets no answer from a store. Returns false if the job should wait
+/// instead, because no other worker can try, or one has failed, too.
+pub(super) fn doubt_outage(
+    state: &mut State,
+    task: TaskId,
+    worker: WorkerId,
+    outage: &StoreOutage,
+) -> bool {
+    let is_settled = state.job(task.round.job).is_none_or(|job| {
+        job.active().is_none_or(|active| {
+            active.store_wait.is_some()
+                || active.opinions.is_unreached_by_other(&outage.store, worker)
+                || !active.opinions.has_room_for(task, worker)
+        }) || others_to_ask(state, job, worker).next().is_none()
+    });
+    let opinion = Opinion {
+        worker,
+        subjects: vec![outage.store.clone()],
+        saw: bounded(&format!("{}: {}", outage.store, outage.answer)),
+        claim: Claim::Unreached,
+        age_ms: state.age_ms,
+    };
+    !is_settled
+        && state
+            .active_mut(task.round.job)
+            .is_some_and(|active| active.opinions.add(task, opinion))
 }
 
 /// Records what a plan has found absent, if that is why it was handed back.
@@ -89,7 +136,7 @@ pub(super) fn doubt_absences(state: &mut State, task: TaskId, worker: WorkerId, 
         worker,
         saw: describe_absence(first),
         subjects,
-        is_failure: false,
+        claim: Claim::Absent,
         age_ms: state.age_ms,
     };
     if let Some(active) = state.active_mut(task.round.job)
@@ -112,7 +159,13 @@ pub(super) fn settle_opinions(state: &mut State, task: TaskId, witness: WorkerId
     }
 
     for opinion in active.opinions.settle(task) {
-        if opinion.worker != witness
+        // An older worker is silent about absences, also where it agrees.
+        let is_heard = opinion.claim != Claim::Absent
+            || state
+                .worker(witness)
+                .is_some_and(|witness| witness.has(Feature::Absences));
+        if is_heard
+            && opinion.worker != witness
             && let Some(subject) = refuted_subject(&opinion, run)
         {
             overrule(state, task.round.job, &opinion, subject, witness);
@@ -123,12 +176,12 @@ pub(super) fn settle_opinions(state: &mut State, task: TaskId, witness: WorkerId
 /// Returns what a worker has missed and an accepted attempt has not; `None` if they agree.
 fn refuted_subject<'o>(opinion: &'o Opinion, accepted: &RunReport) -> Option<&'o str> {
     // Under `--keep-going`, the accepted attempt may have failed on the same input.
-    if opinion.is_failure && accepted.details.sums::<Inputs>().failed > 0 {
+    if opinion.claim != Claim::Absent && accepted.details.sums::<Inputs>().failed > 0 {
         return None;
     }
     let confirmed = absences(accepted);
     let mut subjects = opinion.subjects.iter();
-    let subject = subjects.find(|subject| opinion.is_failure || !confirmed.contains(subject))?;
+    let subject = subjects.find(|subject| !confirmed.contains(subject))?;
     Some(subject)
 }
 
@@ -138,10 +191,10 @@ fn overrule(state: &mut State, job: JobId, opinion: &Opinion, subject: &str, wit
     if let Some(active) = state.active_mut(job) {
         active.opinions.overruled.insert(worker);
     }
-    let saw = if opinion.is_failure {
-        opinion.saw.clone()
-    } else {
+    let saw = if opinion.claim == Claim::Absent {
         describe_absence(subject)
+    } else {
+        opinion.saw.clone()
     };
     if let Some(reported) = state.reported_mut(job) {
         reported.lasting.add(&OverruledWorker {
@@ -151,8 +204,10 @@ fn overrule(state: &mut State, job: JobId, opinion: &Opinion, subject: &str, wit
         });
     }
 
+    // A place may have been filled since, and a store may have come back.
+    let is_proof = matches!(opinion.claim, Claim::Missing | Claim::Unusable);
     if state.is_registered(worker)
-        && (opinion.is_failure || state.health.note_missed(worker, &bounded(subject), age_ms))
+        && (is_proof || state.health.note_missed(worker, &bounded(subject), age_ms))
     {
         let overruling = Overruling {
             job,

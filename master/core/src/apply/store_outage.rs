@@ -4,38 +4,57 @@
 //! failure ends it.
 
 use vivat_shared::details::{StoreAnswered, StoreGivenUp, StoreOutage};
-use vivat_shared::ids::{AttemptId, JobId};
+use vivat_shared::ids::{AttemptId, TaskId, WorkerId};
 use vivat_shared::limits::STATUS_BYTES_MAX;
 use vivat_shared::run_time::RunReport;
 use vivat_shared::shown::shorten;
 use vivat_shared::task_settings::outage_wait_ms;
 
+use super::second_opinion::doubt_outage;
 use crate::level::Level;
-use crate::state::{Job, State, StoreWait};
+use crate::state::{Job, State, StoreWait, runs_once};
 
 /// What a job does about a store that is away.
 pub(super) enum OutageResponse {
-    /// It waits.
+    /// It waits, or first lets another worker try.
     Wait,
     /// It has waited for as long as it may.
     GiveUp(StoreGivenUp),
 }
 
 /// Begins or continues the wait. Returns `None` if the failure is not that of an outage.
-pub(super) fn note_outage(state: &mut State, id: JobId, run: &RunReport) -> Option<OutageResponse> {
+pub(super) fn note_outage(
+    state: &mut State,
+    task: TaskId,
+    worker: WorkerId,
+    run: &RunReport,
+) -> Option<OutageResponse> {
     if state.level < Level::V0_6 {
         return None;
     }
     let mut outage = run.details.get::<StoreOutage>()?;
+    let id = task.round.job;
     let job = state.job(id)?;
-    if !is_believed(job, &outage) {
+    if !is_believed(job, &outage) || runs_once(job, task) {
         return None;
     }
     let (age_ms, limit_ms) = (state.age_ms, outage_wait_ms(job.current_step()?));
     shorten(&mut outage.store, STATUS_BYTES_MAX);
     shorten(&mut outage.answer, STATUS_BYTES_MAX);
+    // Without an answer, the fault may be this worker's own firewall or name server.
+    if !outage.is_certain && limit_ms > 0 && doubt_outage(state, task, worker, &outage) {
+        return Some(OutageResponse::Wait);
+    }
 
-    let store_wait = &mut state.active_mut(id)?.store_wait;
+    let active = state.active_mut(id)?;
+    active.opinions.forget_unreached();
+    let store_wait = &mut active.store_wait;
+    let mut answered = run.details.all::<StoreAnswered>();
+    if let Some(wait) = store_wait
+        && answered.any(|known| known.store == outage.store)
+    {
+        wait.note_service(age_ms);
+    }
     let waited_ms = store_wait
         .as_ref()
         .map_or(0, |wait| age_ms.saturating_sub(wait.since_age_ms));

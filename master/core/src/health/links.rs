@@ -57,7 +57,7 @@ impl Links {
     pub(super) fn new(workers: &BTreeMap<WorkerId, Seen>, speed: u64) -> Self {
         let mut links = Self::default();
         let mut calls = workers.values().flat_map(|seen| &seen.checks.peers);
-        if calls.all(|(_, failing_ms)| *failing_ms == 0) {
+        if calls.all(|(_, failing_ms)| *failing_ms < BROKEN_AFTER_MS / speed) {
             return links;
         }
         for (&caller, seen) in workers {

@@ -68,14 +68,38 @@ struct Seen {
     heard_ms: u64,
     /// Since when its heartbeats have come without a gap.
     steady_since_ms: u64,
-    /// When a stall was last proven against it, and the reason.
-    strike: Option<(u64, String)>,
+    strike: Option<Strike>,
     /// When there last was evidence against it, or this leader first heard it.
     bad_ms: u64,
-    /// When it last became unhealthy, and how often it had before.
-    excluded: Option<(u64, u32)>,
-    /// When its trial began, and whether an attempt has succeeded since.
-    trial: Option<(u64, bool)>,
+    /// When it last became unhealthy.
+    excluded_ms: Option<u64>,
+    /// How often it had been shortly before that.
+    relapses: u32,
+    trial: Option<Trial>,
+}
+
+/// The last stall that was proven against a worker.
+#[derive(Debug)]
+struct Strike {
+    /// When the leader first judged by it.
+    judged_ms: Option<u64>,
+    reason: String,
+}
+
+#[derive(Debug)]
+struct Trial {
+    /// Since when the worker has been running an attempt.
+    since_ms: u64,
+    has_succeeded: bool,
+}
+
+impl Trial {
+    fn new(since_ms: u64) -> Self {
+        Self {
+            since_ms,
+            has_succeeded: false,
+        }
+    }
 }
 
 /// An attempt that has stalled, and whose task has not succeeded yet.
@@ -149,7 +173,8 @@ impl Watch {
             steady_since_ms: age_ms,
             strike: None,
             bad_ms: age_ms,
-            excluded: None,
+            excluded_ms: None,
+            relapses: 0,
             trial: None,
         };
         let seen = self.workers.entry(worker.worker).or_insert_with(first);
@@ -180,10 +205,9 @@ impl Watch {
 
     /// Records that an attempt was accepted. That ends a trial, and proves the stalls of its task
     /// against their workers, unless this attempt has stalled, too.
-    pub fn note_accepted(&mut self, attempt: AttemptId, worker: WorkerEpoch, age_ms: u64) {
-        if let Some((_, has_succeeded)) = self.seen_mut(worker).and_then(|seen| seen.trial.as_mut())
-        {
-            *has_succeeded = true;
+    pub fn note_accepted(&mut self, attempt: AttemptId, worker: WorkerEpoch) {
+        if let Some(trial) = self.seen_mut(worker).and_then(|seen| seen.trial.as_mut()) {
+            trial.has_succeeded = true;
         }
         let stalls = self.take_stalls(attempt.task);
         if stalls.iter().any(|(stalled, _)| *stalled == attempt) {
@@ -197,16 +221,20 @@ impl Watch {
                 let reason = format!(
                     "{stalled} made no progress there for {time}, and its task succeeded on {winner}"
                 );
-                seen.strike = Some((age_ms, reason));
+                seen.strike = Some(Strike {
+                    judged_ms: None,
+                    reason,
+                });
             }
         }
     }
 
-    /// Records that a worker has listed the inputs of a job, if this attempt is the first plan.
+    /// Records that a worker has found the inputs of a job, if this attempt is the first plan.
     pub fn note_plan(&mut self, state: &State, attempt: AttemptId, worker: WorkerId) {
         if attempt.task.kind == TaskKind::Plan
             && attempt.task.round.step == 0
             && let Some(job) = state.job(attempt.job())
+            && job.input_bytes > 0
             && self.readers.get(&job.spec) != Some(worker)
         {
             Arc::make_mut(&mut self.readers).note(&job.spec, worker);
@@ -295,13 +323,12 @@ impl Judgement<'_> {
         };
 
         let good_ms = seen.heard_ms.saturating_sub(seen.bad_ms);
-        let relapses = seen.excluded.map_or(0, |(_, relapses)| relapses);
         match current.status {
-            HealthStatus::Unhealthy if good_ms < (RECOVERY_MS << relapses) / self.speed => {
+            HealthStatus::Unhealthy if good_ms < (RECOVERY_MS << seen.relapses) / self.speed => {
                 Some(current.clone())
             }
             HealthStatus::Unhealthy => {
-                seen.trial = Some((self.age_ms, false));
+                seen.trial = Some(Trial::new(self.age_ms));
                 Some(Health {
                     status: HealthStatus::OnTrial,
                     since_ms: self.now_ms,
@@ -320,7 +347,7 @@ impl Judgement<'_> {
     }
 
     /// Returns the evidence for which a worker should get no work.
-    fn find_grave(&self, worker: WorkerId, seen: &Seen) -> Option<Finding> {
+    fn find_grave(&self, worker: WorkerId, seen: &mut Seen) -> Option<Finding> {
         if let Some(problem) = &seen.checks.disk_problem {
             return Some(Finding {
                 cause: HealthCause::Disk,
@@ -331,10 +358,11 @@ impl Judgement<'_> {
             let cause = HealthCause::Unreachable;
             return Some(Finding { cause, reason });
         }
-        let (struck_ms, reason) = seen.strike.as_ref()?;
+        let strike = seen.strike.as_mut()?;
+        let struck_ms = *strike.judged_ms.get_or_insert(self.age_ms);
         (self.age_ms <= struck_ms + STRIKE_MS / self.speed).then(|| Finding {
             cause: HealthCause::Stalled,
-            reason: reason.clone(),
+            reason: strike.reason.clone(),
         })
     }
 
@@ -379,13 +407,15 @@ impl Judgement<'_> {
         }
 
         self.exclusions_left = self.exclusions_left.saturating_sub(1);
-        let relapses = match seen.excluded {
-            Some((at_ms, earlier)) if self.age_ms < at_ms + RELAPSE_MEMORY_MS / self.speed => {
-                RELAPSES_MAX.min(earlier + 1)
-            }
-            Some(_) | None => 0,
+        let is_relapse = seen
+            .excluded_ms
+            .replace(self.age_ms)
+            .is_some_and(|at_ms| self.age_ms < at_ms + RELAPSE_MEMORY_MS / self.speed);
+        seen.relapses = if is_relapse {
+            RELAPSES_MAX.min(seen.relapses + 1)
+        } else {
+            0
         };
-        seen.excluded = Some((self.age_ms, relapses));
         finding.with_status(HealthStatus::Unhealthy, self.now_ms)
     }
 
@@ -393,15 +423,15 @@ impl Judgement<'_> {
     /// progress for a while.
     fn has_passed_trial(&self, seen: &mut Seen) -> bool {
         let is_idle = seen.checks.attempts.is_empty();
-        let (since_ms, has_succeeded) = seen.trial.get_or_insert((self.age_ms, false));
+        let trial = seen.trial.get_or_insert(Trial::new(self.age_ms));
         if is_idle {
-            *since_ms = self.age_ms;
+            trial.since_ms = self.age_ms;
         }
         let is_moving = |(_, stillness): &(AttemptId, Stillness)| {
             stillness.waits_for.is_some() || stillness.still_ms < STALLED_AFTER_MS / self.speed
         };
-        *has_succeeded
-            || self.age_ms >= *since_ms + RECOVERY_MS / self.speed
+        trial.has_succeeded
+            || self.age_ms >= trial.since_ms + RECOVERY_MS / self.speed
                 && seen.checks.attempts.iter().all(is_moving)
     }
 }

@@ -8,7 +8,7 @@ use vivat_shared::task_settings::outage_wait_ms;
 use super::LivenessView;
 use crate::level::Level;
 use crate::limits::OPINION_WAIT_MS;
-use crate::state::{Active, Job, State, Worker, others_to_ask};
+use crate::state::{Active, Claim, Job, State, Worker, others_to_ask, runs_once};
 
 /// Returns the workers on which the next attempt of a task should not run.
 pub(crate) fn avoided(active: &Active, task: TaskId) -> Vec<WorkerId> {
@@ -30,18 +30,19 @@ pub fn is_doubted(job: &Job, worker: WorkerId) -> bool {
         .is_some_and(|active| active.opinions.doubted().contains(&worker))
 }
 
-/// Returns what the masters would do if a worker could not go on with a task. Only plans and the
-/// tasks of steps per input need to know: they have a way to go on in spite of what they miss.
+/// Returns what the masters would do if a worker could not go on with a task. Plans and the tasks
+/// of steps per input need to know, because they have a way to go on in spite of what they miss.
 pub(crate) fn grant_terms(
     state: &State,
     job: &Job,
     task: TaskId,
     worker: WorkerId,
 ) -> Option<GrantTerms> {
-    let (opinions, step) = (&job.active()?.opinions, job.current_step()?);
+    let (active, step) = (job.active()?, job.current_step()?);
+    let (opinions, is_store_away) = (&active.opinions, active.store_wait.is_some());
     let is_plan = task.kind == TaskKind::Plan;
     let runs_inputs = task.kind == TaskKind::Reduce && step.kind() == StepKind::PerInput;
-    if state.level() < Level::V0_6 || !(is_plan || runs_inputs) {
+    if state.level() < Level::V0_6 || !(is_plan || runs_inputs || is_store_away) {
         return None;
     }
 
@@ -52,14 +53,20 @@ pub(crate) fn grant_terms(
     } else {
         others.any(|other| Some(other.id) == opinions.unasked_planner(task))
     };
-    Some(GrantTerms {
-        asks_others: has_other && opinions.has_room_for(task, worker),
-        known_absent: earlier
+    let subjects = |claims: &[Claim]| {
+        earlier
             .iter()
-            .filter(|opinion| !opinion.is_failure && opinion.worker != worker)
+            .filter(|opinion| claims.contains(&opinion.claim) && opinion.worker != worker)
             .flat_map(|opinion| opinion.subjects.iter().cloned())
-            .collect(),
-        waits_for_stores: outage_wait_ms(step) > 0,
+            .collect()
+    };
+    let may_repeat = !runs_once(job, task);
+    Some(GrantTerms {
+        asks_others: may_repeat && has_other && opinions.has_room_for(task, worker),
+        known_absent: subjects(&[Claim::Absent]),
+        known_failed: subjects(&[Claim::Missing, Claim::Unusable]),
+        waits_for_stores: may_repeat && outage_wait_ms(step) > 0,
+        is_store_away,
     })
 }
 
@@ -68,15 +75,23 @@ pub(crate) fn grant_terms(
 pub(super) struct Drawbacks {
     /// It takes no work at this hour.
     is_resting: bool,
-    /// It was asked already: whether it has failed, and how many things it has missed. If all were
-    /// asked, the one that has seen most does the task.
-    own_opinion: Option<(bool, usize)>,
+    /// It was asked already. If all were, the one that has seen most does the task.
+    own_opinion: Option<Blindness>,
     is_not_planner: bool,
     /// Something else is known to be wrong with it.
     is_impaired: bool,
     is_not_last_reader: bool,
     /// It may share the mounts of a worker that was asked.
     is_on_asked_host: bool,
+}
+
+/// How much a worker has missed, by its own opinion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Blindness {
+    /// Another worker has seen something there.
+    is_contradicted: bool,
+    has_failed: bool,
+    subjects: usize,
 }
 
 /// A task that waits for a second opinion.
@@ -120,7 +135,14 @@ impl<'a> Question<'a> {
             is_resting: self.liveness.resting.contains(&worker.id),
             own_opinion: opinions
                 .given_by(self.task, worker.id)
-                .map(|opinion| (opinion.is_failure, opinion.subjects.len())),
+                .map(|own| Blindness {
+                    is_contradicted: opinions
+                        .about(self.task)
+                        .iter()
+                        .any(|other| own.is_contradicted_by(other)),
+                    has_failed: own.claim != Claim::Absent,
+                    subjects: own.subjects.len(),
+                }),
             is_not_planner: opinions.unasked_planner(self.task) != Some(worker.id),
             is_impaired: self.state.health().get(worker.id).is_some(),
             is_not_last_reader: self.last_reader != Some(worker.id),

@@ -19,8 +19,8 @@ use crate::command::Grant;
 use crate::level::Level;
 use crate::state::{Job, State, Worker};
 
-/// A task with this many losses is no longer abandoned for a stall. It may just be slow everywhere.
-const MOVES_MAX: u8 = 2;
+/// A task that was moved this often is no longer abandoned for a stall. It may be slow everywhere.
+const MOVES_MAX: usize = 3;
 
 /// Stalled attempts that one run looks at. Each costs a search among all workers.
 const STALLS_MAX: usize = 256;
@@ -127,7 +127,7 @@ impl<'a> RescueRun<'a> {
         let others = self.others(job, task, worker.worker).filter(fresh);
         let other = others.min_by_key(|other| other.held() * 100 / other.info.slots.max(1));
         let may_move =
-            other.is_some() && !stillness.is_past_recall && table.losses(task.index) < MOVES_MAX;
+            other.is_some() && !stillness.is_past_recall && table.moves(task.index) < MOVES_MAX;
 
         if let Some(beside) = table.beside(task.index, attempt.number) {
             // Both attempts have stalled. The younger one makes room for a third.

@@ -78,6 +78,8 @@ enum Added<'s> {
     Health(Cow<'s, HealthRecords>),
     Opinions(JobId, Cow<'s, Opinions>),
     StoreWait(JobId, Cow<'s, StoreWait>),
+    CutOffRunner(JobId, WorkerId),
+    UpgradedAt(u64),
 }
 
 /// Appends version and body to `bytes`.
@@ -108,6 +110,7 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
         }
     }
     added.extend(secrets(state));
+    added.extend((state.upgraded_at_ms > 0).then_some(Added::UpgradedAt(state.upgraded_at_ms)));
     if state.health != HealthRecords::default() {
         added.push(Added::Health(Cow::Borrowed(&state.health)));
     }
@@ -219,6 +222,11 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
         if active.opinions != Opinions::default() {
             added.push(Added::Opinions(id, Cow::Borrowed(&active.opinions)));
         }
+        added.extend(
+            active
+                .cut_off_runner
+                .map(|worker| Added::CutOffRunner(id, worker)),
+        );
         if let Some(wait) = &active.store_wait {
             added.push(Added::StoreWait(id, Cow::Borrowed(wait)));
         }
@@ -266,6 +274,7 @@ pub(super) fn decode(body: &[u8]) -> Result<(State, &[u8]), postcard::Error> {
 }
 
 /// Sets an added field. Returns `None` if the state has no place for it.
+#[expect(clippy::too_many_lines, reason = "it has one arm for each field")]
 fn set(state: &mut State, added: Added<'_>) -> Option<()> {
     match added {
         Added::RunTimes(id, times) => job(state, id)?.active_mut()?.run_times = times.into_owned(),
@@ -314,6 +323,10 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         }
         Added::KeptStages(id, kept) => job(state, id)?.kept_stages = kept.into_owned(),
         Added::Secrets(list, workers) => set_secrets(state, &list, workers)?,
+        Added::UpgradedAt(at_ms) => state.upgraded_at_ms = at_ms,
+        Added::CutOffRunner(id, worker) => {
+            job(state, id)?.active_mut()?.cut_off_runner = Some(worker)
+        }
         Added::Health(health) => state.health = health.into_owned(),
         Added::Opinions(id, opinions) => {
             job(state, id)?.active_mut()?.opinions = opinions.into_owned();

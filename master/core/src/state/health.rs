@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use vivat_shared::health::{Health, HealthCause, HealthStatus};
 use vivat_shared::ids::{JobId, WorkerId};
 
-use super::State;
+use super::{State, Worker};
 use crate::limits::{MISSED_AGAIN_AFTER_MS, MISSED_MEMORY_MS, MISSED_PLACES_MAX};
 
 /// The records of the workers that are not simply healthy. They stay empty below level 5.
@@ -111,8 +111,12 @@ pub(crate) fn serves(state: &State, holder: WorkerId, job: Option<JobId>) -> boo
         return state.is_registered(holder);
     }
     job.and_then(|job| state.job(job)).is_some_and(|job| {
-        !state
-            .workers()
-            .any(|other| !state.health.is_unhealthy(other.id) && state.may_grant_to(other, job))
+        // Only the scheduler knows what workers permit, and which resources they have.
+        let is_chosen = job
+            .active()
+            .is_some_and(|active| active.cut_off_runner == Some(holder));
+        let can_run =
+            |other: &Worker| !state.health.is_unhealthy(other.id) && state.may_grant_to(other, job);
+        is_chosen || !state.workers().any(can_run)
     })
 }

@@ -134,12 +134,15 @@ pub struct Active {
     /// What the step's plan has appended. Snapshots have it in their list of added fields.
     #[serde(skip)]
     pub stages: Stages,
-    /// What workers have seen differently. Snapshots have it in the same list, like the next.
+    /// What workers have seen differently. Snapshots have it in the same list, like the next two.
     #[serde(skip)]
     pub(crate) opinions: super::Opinions,
     /// Set while a store is away.
     #[serde(skip)]
     pub store_wait: Option<super::StoreWait>,
+    /// The worker of the last grant, if that is cut off. So no other can run the job.
+    #[serde(skip)]
+    pub(crate) cut_off_runner: Option<vivat_shared::ids::WorkerId>,
 }
 
 /// What remains of a job that has ended.
@@ -274,6 +277,7 @@ impl Active {
             stages: Stages::default(),
             opinions: super::Opinions::default(),
             store_wait: None,
+            cut_off_runner: None,
         }
     }
 

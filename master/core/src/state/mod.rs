@@ -68,7 +68,7 @@ pub(crate) use keys::indexed_key;
 pub use logs::{LogRow, Logs};
 pub use member_keys::MemberKey;
 pub use notice::{Notice, NoticeStage};
-pub(crate) use opinions::{Opinion, Opinions, others_to_ask};
+pub(crate) use opinions::{Claim, Opinion, Opinions, others_to_ask, runs_once};
 pub use output::DatasetOutput;
 pub use owners::{Lane, Owners, Turn, Usage};
 pub(crate) use owners::{OwnerUsage, turn_of};
@@ -154,6 +154,9 @@ pub struct State {
     /// What is wrong with registered workers.
     #[serde(skip)]
     pub(crate) health: HealthRecords,
+    /// When a cluster of an earlier release got level 5, in milliseconds since 1970; otherwise 0.
+    #[serde(skip)]
+    pub(crate) upgraded_at_ms: u64,
     /// Workers of 0.1.0. An index that is derived when a snapshot is read.
     #[serde(skip)]
     pub(crate) older_workers: BTreeSet<WorkerId>,
@@ -251,6 +254,12 @@ impl State {
     #[must_use]
     pub fn health(&self) -> &HealthRecords {
         &self.health
+    }
+
+    /// Returns the earliest expiry after which an admin's identity is still renewed, if any is.
+    #[must_use]
+    pub fn renews_admins_since_ms(&self) -> Option<u64> {
+        (self.level >= Level::V0_6).then_some(self.upgraded_at_ms)
     }
 
     /// Returns the directory of datasets.

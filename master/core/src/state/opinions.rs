@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use vivat_shared::commands::has_side_effects;
 use vivat_shared::ids::{TaskId, TaskKind, WorkerId};
 
 use super::{Job, State, Worker};
@@ -30,13 +31,59 @@ pub(crate) struct Opinion {
     pub(crate) subjects: Vec<String>,
     /// The same, for people.
     pub(crate) saw: String,
-    /// False if it could go on, but has asked for a second look at what it found absent.
-    pub(crate) is_failure: bool,
+    pub(crate) claim: Claim,
     /// The cluster's age when it was recorded.
     pub(crate) age_ms: u64,
 }
 
+/// What a worker says about the subjects of its opinion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Claim {
+    /// They are empty or new. It could go on, but asks for a second look.
+    Absent,
+    /// It has failed, because they are not there.
+    Missing,
+    /// They are there, but it could not use them.
+    Unusable,
+    /// They are stores that do not answer it.
+    Unreached,
+}
+
+impl Opinion {
+    /// Returns true if this worker has found nothing where another one has seen something.
+    pub(crate) fn is_contradicted_by(&self, other: &Self) -> bool {
+        let overlaps = |own: &String| {
+            let mut seen = other.subjects.iter();
+            seen.any(|seen| seen.starts_with(above_glob(own)) || own.starts_with(seen))
+        };
+        self.claim == Claim::Absent
+            && other.claim == Claim::Unusable
+            && self.subjects.iter().any(overlaps)
+    }
+}
+
+fn above_glob(place: &str) -> &str {
+    place.split(['*', '?', '[']).next().unwrap_or(place)
+}
+
 impl Opinions {
+    /// Returns true if another worker has found this store unreachable, too.
+    pub(crate) fn is_unreached_by_other(&self, store: &str, worker: WorkerId) -> bool {
+        self.open.values().flatten().any(|opinion| {
+            opinion.claim == Claim::Unreached
+                && opinion.worker != worker
+                && opinion.subjects.iter().any(|subject| subject == store)
+        })
+    }
+
+    /// Drops the opinions about stores, because the store is away for everybody.
+    pub(crate) fn forget_unreached(&mut self) {
+        self.open.retain(|_, opinions| {
+            opinions.retain(|opinion| opinion.claim != Claim::Unreached);
+            !opinions.is_empty()
+        });
+    }
+
     /// Returns the open opinions about a task.
     pub(crate) fn about(&self, task: TaskId) -> &[Opinion] {
         self.open.get(&task).map_or(&[], Vec::as_slice)
@@ -100,4 +147,13 @@ pub(crate) fn others_to_ask<'s>(
             && !state.health.is_unhealthy(other.id)
             && !is_overruled(other)
     })
+}
+
+/// Returns true if the user has forbidden a second attempt at the commands of this task.
+pub(crate) fn runs_once(job: &Job, task: TaskId) -> bool {
+    job.spec.attempts_max == 1
+        && !task.kind.is_control()
+        && job
+            .current_step()
+            .is_some_and(|step| has_side_effects(&job.spec, step))
 }

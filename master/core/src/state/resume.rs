@@ -91,6 +91,10 @@ fn stripped(active: &Active) -> Active {
     let mut kept = active.clone();
     kept.running = 0;
     kept.mishaps.clear();
+    // Snapshots have these only for jobs that run.
+    kept.opinions = super::Opinions::default();
+    kept.store_wait = None;
+    kept.cut_off_runner = None;
     kept.run_times = Default::default();
     let round = kept.round_mut();
     let Round {

@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 use vivat_shared::ids::JobId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::limits::{STORE_PAUSE_MAX_MS, STORE_PAUSE_MIN_MS, STORE_TRY_MS};
+use crate::limits::{
+    STORE_BACK_MS, STORE_PAUSE_MAX_MS, STORE_PAUSE_MIN_MS, STORE_RETURNS_MAX, STORE_TRY_MS,
+};
 
 /// A job's wait. All times are ages of the cluster, in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +26,8 @@ pub struct StoreWait {
     /// The tries that have failed since then.
     tries: u32,
     next_try_age_ms: u64,
+    /// How often the store has come back and gone again before any task could finish.
+    returns: u32,
     /// When the current try was granted.
     pub(crate) try_age_ms: Option<u64>,
 }
@@ -49,6 +53,7 @@ impl StoreWait {
             answer: String::new(),
             since_age_ms: age_ms,
             tries: 0,
+            returns: 0,
             next_try_age_ms: age_ms,
             try_age_ms: Some(age_ms),
         }
@@ -71,6 +76,20 @@ impl StoreWait {
     pub(crate) fn note_grant(&mut self, age_ms: u64) {
         if self.gate(age_ms) == StoreGate::OneTry {
             self.try_age_ms = Some(age_ms);
+        }
+    }
+
+    /// Records that the store has served an attempt which has now failed. If the gate has long been
+    /// open, this is a new outage, with its own time.
+    pub(crate) fn note_service(&mut self, age_ms: u64) {
+        let is_over = self
+            .try_age_ms
+            .is_some_and(|granted_ms| age_ms >= granted_ms.saturating_add(STORE_BACK_MS));
+        if is_over && self.returns < STORE_RETURNS_MAX {
+            *self = Self {
+                returns: self.returns + 1,
+                ..Self::new(age_ms)
+            };
         }
     }
 

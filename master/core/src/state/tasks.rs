@@ -289,6 +289,13 @@ impl TaskTable {
             .map(|attempt| attempt.worker)
     }
 
+    /// Returns how often a task was sent to another worker although it had not failed.
+    pub(crate) fn moves(&self, index: u32) -> usize {
+        let lost = self.lost_attempts.get(&index).into_iter().flatten();
+        lost.filter(|attempt| attempt.loss == AttemptLoss::Moved)
+            .count()
+    }
+
     fn has(&self, index: u32, flag: u8) -> bool {
         self.status
             .get(index as usize)

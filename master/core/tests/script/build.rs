@@ -380,6 +380,10 @@ pub fn failed(cause: &str, log: Option<AttemptLog>) -> Outcome {
         "not-found" => FailureCause::InputNotFound {
             path: "in".to_owned(),
         },
+        "unreadable" => FailureCause::InputUnreadable {
+            path: "in/a".to_owned(),
+            detail: "denied".to_owned(),
+        },
         "unwritable" => FailureCause::OutputUnwritable {
             path: "out".to_owned(),
             detail: "denied".to_owned(),

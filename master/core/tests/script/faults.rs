@@ -30,7 +30,7 @@ impl Default for LeaderWatch {
 }
 
 impl LeaderWatch {
-    pub(super) fn note(&mut self, state: &State, events: &[Event], age_ms: u64) {
+    pub(super) fn note(&mut self, state: &State, events: &[Event]) {
         for event in events {
             if let Event::AttemptFinished {
                 attempt,
@@ -38,7 +38,7 @@ impl LeaderWatch {
                 accepted: true,
             } = *event
             {
-                self.0.note_accepted(attempt, worker, age_ms);
+                self.0.note_accepted(attempt, worker);
                 self.0.note_plan(state, attempt, worker.worker);
             }
         }

@@ -189,7 +189,7 @@ impl Runner {
         let mut violations = vivat_core::invariants::check(&self.state);
         violations.extend(vivat_core::invariants::check_step(&before, &self.state));
         assert!(violations.is_empty(), "{violations:#?}");
-        self.watch.note(&self.state, &applied.events, self.age_ms);
+        self.watch.note(&self.state, &applied.events);
         let mut output = String::new();
         for reply in &applied.replies {
             writeln!(output, "{index}: {}", render::reply(reply)).unwrap();

@@ -181,9 +181,9 @@ impl BlockServer {
 }
 
 /// Returns an error while this worker's disk fails, so that the sender turns to another worker at
-/// once.
+/// once. A disk that is only slow takes blocks, because this may be the only worker.
 pub(crate) fn check_disk(dir: &WorkerDir) -> Result<(), Status> {
-    match dir.disk_problem() {
+    match dir.disk_failure() {
         Some(problem) => Err(Status::internal(problem)),
         None => Ok(()),
     }

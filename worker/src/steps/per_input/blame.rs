@@ -10,7 +10,7 @@ use vivat_engine::WholeFile;
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::has_side_effects;
-use vivat_shared::details::GrantTerms;
+use vivat_shared::details::{Absence, GrantTerms};
 use vivat_shared::job::StepSpec;
 
 use super::Item;
@@ -28,10 +28,23 @@ fn terms(attempt: &Attempt<'_>) -> GrantTerms {
 
 /// Fails a plan whose listing has left out a file that another worker may be able to read.
 pub(super) fn check_listing(attempt: &Attempt<'_>, left_out: &LeftOut) -> Result<(), Fault> {
-    match &left_out.machine_cause {
-        Some(cause) if terms(attempt).asks_others => Err(cause.clone().into()),
-        Some(_) | None => Ok(()),
+    let Some(cause) = &left_out.machine_cause else {
+        return Ok(());
+    };
+    let terms = terms(attempt);
+    let subject = cause.machine_subject().unwrap_or_default();
+    let is_same = |known: &&String| match known.strip_suffix('…') {
+        Some(beginning) => subject.starts_with(beginning),
+        None => subject == *known,
+    };
+    if let Some(known) = terms.known_failed.iter().find(is_same) {
+        // Two workers agree, so neither is to blame.
+        let place = known.clone();
+        attempt.grant.tell(&Absence { place });
+    } else if terms.asks_others {
+        return Err(cause.clone().into());
     }
+    Ok(())
 }
 
 /// Opens the local inputs of a task before its first command runs. If one of them failed later,
@@ -81,10 +94,11 @@ pub(super) fn cause_of_attempt(
     if !terms.asks_others {
         return None;
     }
-    if let FailureCause::Program { detail } = cause {
-        return missing_command(attempt.step, detail);
-    }
     let has_successes = attempt.grant.progress.counts().inputs_succeeded > 0;
+    if let FailureCause::Program { detail } = cause {
+        // A command that has worked for other inputs is there.
+        return missing_command(attempt.step, detail).filter(|_| !has_successes);
+    }
     may_differ_elsewhere(cause, is_local(file), has_successes).then(|| cause.clone())
 }
 
