@@ -148,8 +148,7 @@ pub struct JobArgs {
     #[arg(long, value_name = "TIME")]
     #[serde(alias = "job_timeout", deserialize_with = "scalar::<TimeSpan, _, _>")]
     pub job_timeout: Option<TimeSpan>,
-    /// How long to wait for an object store or a web server that is away; 0: fail at once
-    /// [default: 15m]
+    /// Wait so long for a store that is away; 0: never [default: 15m]
     #[arg(long, value_name = "TIME")]
     #[serde(alias = "outage_wait", deserialize_with = "scalar::<TimeSpan, _, _>")]
     pub outage_wait: Option<TimeSpan>,

@@ -22,9 +22,7 @@ pub(super) fn for_sql(flag: Arg) -> Arg {
             "Read all tables as text, {} [default: detected for each table]",
             table_formats()
         )),
-        "secrets" => flag.help(
-            "A secret of the workers with keys for URLs. Without a cluster, your file NAME.toml",
-        ),
+        "secrets" => flag.help("Keys for URLs: a secret of the workers, or else your NAME.toml"),
         "split_size" => flag.help("A task scans from an eighth of this to eight times as much"),
         "needs" => {
             flag.help("What each task reserves, like cores=2; its memory stays that of a slot")

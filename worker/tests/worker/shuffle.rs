@@ -24,6 +24,21 @@ struct Bench {
 const MAPS: u32 = 3;
 const REDUCE: &str = "job-1.0.0.reduce-0.1";
 
+fn plan() -> Assignment {
+    Assignment {
+        attempt: id("job-1.0.0.plan-0.1"),
+        work: Work::Plan {
+            datasets: Vec::new(),
+            previous: None,
+            may_combine: false,
+            may_split_dialects: false,
+            may_cut_anywhere: false,
+            slots: 0,
+        },
+        details: Default::default(),
+    }
+}
+
 impl Bench {
     async fn new() -> Self {
         Self::of_reducers(1).await
@@ -50,6 +65,9 @@ impl Bench {
             leader.grant(&spec, [map_of(&map, &path)]);
             leader.outcome(id(&map)).await;
         }
+        // A reduce writes only where a plan has prepared the output.
+        leader.grant(&spec, [plan()]);
+        leader.outcome(plan().attempt).await;
         Self {
             leader,
             temp,

@@ -1,6 +1,6 @@
 //! `AssignAttempts`: grants tasks to workers. Each grant is checked on its own, so a scheduler with
-//! an old view wastes a proposal but breaks nothing. A backup is a second attempt of a running task,
-//! but never of a commit. The first accepted outcome wins (S2), and the other attempt is revoked.
+//! an old view wastes a proposal but breaks nothing. A backup is a second attempt of a running
+//! task, but never of a commit. The first accepted outcome wins (S2), and the other is revoked.
 
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind};
 

@@ -1,7 +1,7 @@
 //! Judges the health of workers, from their heartbeats and from how their attempts end.
 //!
-//! A [`Watch`] is a leader's soft state. It only proposes changes: the log decides, and a new leader
-//! collects its own evidence. Time is an argument, as the cluster's age in milliseconds.
+//! A [`Watch`] is a leader's soft state. It only proposes changes: the log decides, and a new
+//! leader collects its own evidence. Time is an argument, as the cluster's age in milliseconds.
 //!
 //! Load is no evidence. A worker becomes unhealthy only if its own disk check fails, if others
 //! cannot reach it, or if a task has stalled there and has run without a stall elsewhere.
@@ -219,7 +219,8 @@ impl Watch {
             {
                 let (time, winner) = (describe_ms(stall.still_ms), worker.worker);
                 let reason = format!(
-                    "{stalled} made no progress there for {time}, and its task succeeded on {winner}"
+                    "{stalled} made no progress there for {time}, and its task succeeded on \
+                     {winner}"
                 );
                 seen.strike = Some(Strike {
                     judged_ms: None,

@@ -1,6 +1,8 @@
 //! S2: a partition has at most one accepted attempt, a job commits only when every partition has
-//! exactly one, and no attempt is granted outside its phase. A task has two attempts only if its
-//! job allows that.
+//! exactly one, and no attempt is granted outside its phase. A map or reduce has two attempts only
+//! if its job allows that.
+
+use vivat_shared::ids::TaskKind;
 
 use super::{Violation, ensure};
 use crate::level::Level;
@@ -26,15 +28,17 @@ fn check_phase(job: &Job) -> Option<Violation> {
     Some(Violation { id: "S2", detail })
 }
 
-/// A task has two attempts only if the job allows backups. Before [`Level::V0_2`] they run
-/// on two workers.
+/// A task has two attempts only if the job allows backups, or if it is a plan or a close. Before
+/// [`Level::V0_2`] they run on two workers.
 fn check_backups(state: &State, job: &Job) -> Option<Violation> {
     let may_share = state.level() >= Level::V0_2;
     let live = job.active()?.live();
     let wrong = live.windows(2).find(|pair| {
         let same_task = pair[0].0.task == pair[1].0.task;
         let same_worker = pair[0].1.worker == pair[1].1.worker;
-        same_task && ((same_worker && !may_share) || !job.spec.speculation)
+        let is_plan_or_close = matches!(pair[0].0.task.kind, TaskKind::Plan | TaskKind::Close);
+        let is_allowed = job.spec.speculation || is_plan_or_close && state.level() >= Level::V0_6;
+        same_task && ((same_worker && !may_share) || !is_allowed)
     })?;
     let detail = format!("{} and {} are both granted", wrong[0].0, wrong[1].0);
     Some(Violation { id: "S2", detail })

@@ -1,6 +1,6 @@
 //! The script lines about partial failures.
 //!
-//! - `beat WORKER [disk=PROBLEM] [worker-2=FAILING_MS] [ATTEMPT=STILL_MS[:WAIT][:past]]`: a heartbeat
+//! - `beat WORKER [disk=PROBLEM] [worker-2=FAILING_MS] [ATTEMPT=MS[:WAIT][:past]]`: a heartbeat
 //! - `judge-health`: applies what the leader would propose
 //! - `rescues`, `terms ATTEMPT`, `reason JOB`, `overruled JOB`: queries
 //!

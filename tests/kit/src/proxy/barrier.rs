@@ -68,7 +68,10 @@ pub(super) async fn run_unless_barred(
     tokio::pin!(link);
     loop {
         let callers = barred.borrow_and_update().clone();
-        let holder = callers.filter(|callers| callers.own(ports));
+        let holder = match callers {
+            Some(callers) => owners(callers, ports).await,
+            None => None,
+        };
         if let Some(callers) = &holder {
             callers.held.fetch_add(1, Ordering::Relaxed);
         }
@@ -79,6 +82,13 @@ pub(super) async fn run_unless_barred(
             else => return,
         }
     }
+}
+
+/// Returns the callers if the connection is theirs. On a busy machine the kernel's list is long,
+/// and the other proxies of this runtime must not wait for it.
+async fn owners(callers: Arc<Callers>, ports: Ports) -> Option<Arc<Callers>> {
+    let search = tokio::task::spawn_blocking(move || callers.own(ports).then_some(callers));
+    search.await.ok()?
 }
 
 impl Callers {
@@ -102,7 +112,8 @@ fn socket_name(ports: Ports) -> Option<String> {
     let local = format!(":{:04X}", ports.caller);
     let remote = format!(":{:04X}", ports.proxy);
     let list = fs::read_to_string("/proc/net/tcp").ok()?;
-    list.lines().find_map(|line| {
+    let mut candidates = list.lines().filter(|line| line.contains(&local));
+    candidates.find_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
         // A connection that has ended has no inode.
         let inode = columns.get(9).filter(|inode| **inode != "0")?;
