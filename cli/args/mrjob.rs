@@ -78,7 +78,7 @@ pub struct KnownArgs {
     /// Read no mrjob.conf
     #[arg(long)]
     pub no_conf: bool,
-    /// Ignored, so that existing command lines work: the job always runs on Vivat
+    /// Ignored, so that existing command lines work
     #[arg(short, long, value_name = "RUNNER")]
     pub runner: Option<String>,
 }

@@ -79,7 +79,12 @@ impl Runner {
             "judge-health" => text = self.judge_health(words),
             "rescues" => {
                 let rescues = vivat_core::rescues(&self.state, &self.liveness(words));
-                writeln!(text, "{}", render::grants(&rescues.backups).trim_end()).unwrap();
+                writeln!(
+                    text,
+                    "backups: [{}]",
+                    render::grants(&rescues.backups).trim_end()
+                )
+                .unwrap();
                 for (worker, attempts) in rescues.abandon {
                     for attempt in attempts {
                         writeln!(text, "{} abandons {attempt}", worker.worker).unwrap();
