@@ -252,11 +252,12 @@ impl<'a> Capacities<'a> {
         let held = |name: &str| {
             let tasks = earlier.tasks.iter().chain(&room.placed);
             let amounts = tasks.filter_map(|((job, kind), count)| {
-                let step = self
-                    .state
-                    .job(*job)
-                    .filter(|_| !kind.is_control())?
-                    .current_step()?;
+                let job = self.state.job(*job).filter(|_| !kind.is_control())?;
+                // Reduces that wait for maps must not keep those maps out (L1).
+                if *kind == TaskKind::Reduce && !job.active()?.round().maps.all_completed() {
+                    return None;
+                }
+                let step = job.current_step()?;
                 Some(
                     Resources::from_step(step)
                         .get(name)
