@@ -77,8 +77,8 @@ impl Connection {
 
 /// Returns a new credential if this one has expired and the leader renews it.
 ///
-/// It blocks the thread, because commands get their client without `await`, and no request can
-/// succeed before. Completion in a shell has only one thread, so it does not wait.
+/// The wait blocks the thread, because commands get their client without `await`, and no request
+/// can succeed before. Completion in a shell has only one thread, so it does not wait.
 fn renew_if_expired(
     client: &LeaderClient,
     credential: &Credential,

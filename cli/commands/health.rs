@@ -14,9 +14,10 @@ use crate::process::control_socket::{self, Answer, ControlSocket, Question};
 
 /// Runs the command.
 pub async fn health(app: &App, args: HealthArgs) -> Result<(), Failure> {
-    let question = match args.live {
-        true => Question::Live,
-        false => Question::Ready,
+    let question = if args.live {
+        Question::Live
+    } else {
+        Question::Ready
     };
     let answer = control_socket::ask(&args.dir, question).await?;
     let (state, warnings) = answer.split_once('\n').unwrap_or((&answer, ""));
@@ -32,10 +33,13 @@ pub async fn health(app: &App, args: HealthArgs) -> Result<(), Failure> {
 
 /// Answers health checks in a worker's directory, until the result is dropped.
 pub(super) fn open_socket(worker: &WorkerHandle, dir: &Path) -> Option<ControlSocket> {
-    let (registered, health, own_dir) = (worker.registered(), worker.health(), dir.to_owned());
+    let registered = worker.registered();
+    let health = worker.health();
+    let own_dir = dir.to_owned();
     control_socket::open(dir, move |question| {
         let is_registered = registered.borrow().is_some();
-        let (health, dir) = (health.clone(), own_dir.clone());
+        let health = health.clone();
+        let dir = own_dir.clone();
         async move {
             match question {
                 Question::Live => Ok("alive".to_owned()),
@@ -69,7 +73,8 @@ async fn readiness(health: &WorkerHealth, dir: &Path, is_registered: bool) -> An
 }
 
 fn describe_verdict(verdict: &Health) -> String {
-    let (status, reason) = (verdict.status.word(), verdict.reason.replace('\n', " "));
+    let status = verdict.status.word();
+    let reason = verdict.reason.replace('\n', " ");
     let text = format!("the leader lists this worker as {status}: {reason}");
     if verdict.status.needs_attention() {
         format!("{text}; {}", verdict.cause.hint())

@@ -32,9 +32,9 @@ pub struct Health {
 /// Which work a worker gets that is not simply healthy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HealthStatus {
-    /// It gets work as usual, but somebody should look at it.
+    /// The worker gets work as usual, but somebody should look at it.
     Impaired,
-    /// It gets no blocks, and only tasks that no other worker can run.
+    /// The worker gets no blocks, and only tasks that no other worker can run.
     Unhealthy,
     /// Its checks have been good for a while. It gets one task at a time, until one succeeds.
     OnTrial,
@@ -76,9 +76,9 @@ pub enum HealthCause {
     Disk,
     /// An attempt has stalled there, and its task has succeeded elsewhere.
     Stalled,
-    /// It and other workers cannot reach each other.
+    /// The worker and others cannot reach each other.
     Unreachable,
-    /// It could not find, read or write what another worker could.
+    /// The worker could not find, read or write what another one could.
     Overruled,
     /// Some of its threads do not stop.
     StuckThreads,

@@ -9,7 +9,7 @@ use crate::commands::{
     refuses_environment, refuses_network, runs_commands,
 };
 use crate::features::{Features, needs_tables};
-use crate::files::{GLOB_CHARACTERS, OPEN_FILES_LABEL, OpenFiles};
+use crate::files::{OPEN_FILES_LABEL, OpenFiles, before_glob};
 use crate::ids::{TaskId, TaskKind};
 use crate::job::{InputPattern, JobSpec, OutputLocation, StepKind, StepSpec, is_in_store, is_url};
 use crate::networks::{NETWORKS_LABEL, Networks};
@@ -173,7 +173,7 @@ fn opens_files(labels: &Labels, spec: &JobSpec, _: TaskId) -> bool {
         OutputLocation::Directory { path, .. } => Some(path),
         OutputLocation::Dataset { .. } | OutputLocation::Objects { .. } => None,
     };
-    inputs.all(|input| !is_file(input) || open.have(Path::new(named_part(&input.path))))
+    inputs.all(|input| !is_file(input) || open.have(Path::new(before_glob(&input.path))))
         && output.is_none_or(|path| open.have(Path::new(path)))
 }
 
@@ -215,11 +215,6 @@ fn shares_credentials(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
 
 fn is_file(input: &InputPattern) -> bool {
     input.dataset().is_none() && !is_url(&input.path)
-}
-
-/// Returns the part of a pattern before its first wildcard.
-fn named_part(pattern: &str) -> &str {
-    pattern.split(GLOB_CHARACTERS).next().unwrap_or(pattern)
 }
 
 #[cfg(test)]
@@ -291,7 +286,7 @@ mod tests {
     #[test]
     fn patterns_are_known_by_what_stands_before_their_wildcards() {
         let open = OpenFiles::these(vec!["/data".into()]);
-        let have = |pattern: &str| open.have(Path::new(named_part(pattern)));
+        let have = |pattern: &str| open.have(Path::new(before_glob(pattern)));
         assert!(have("/data/a.txt") && have("/data/*.txt") && have("/data/{a,b}/x"));
         assert!(!have("/*/a.txt") && !have("/dat*") && !have("/database/x"));
     }

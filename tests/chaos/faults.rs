@@ -11,7 +11,7 @@ use vivat_testkit::dice::Dice;
 
 use crate::harness::QueryProcesses;
 use crate::home::{Home, JOBS_AMID_A_FAULT, poll};
-use crate::lanes::{Lane, Work};
+use crate::lanes::Lane;
 use crate::partial::Partial;
 use crate::place::Place;
 use crate::stalls::Stalls;
@@ -297,7 +297,7 @@ impl<P: Place> Round<'_, P> {
     /// One more lane runs jobs of the kind that meets the fault.
     fn break_by_halves(&mut self, fault: Partial) {
         self.home.await_trusted();
-        let lane = Lane::start(self.home, vec![Work::Submitted(fault.victim())]);
+        let lane = Lane::start(self.home, vec![fault.victim()]);
         let worker = self.some_worker_number();
         fault.cause(
             self.place,

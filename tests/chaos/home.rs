@@ -17,6 +17,7 @@ use vivat_client::{ClientOptions, LeaderClient};
 use vivat_ground::Transport;
 use vivat_identity::{Keyring, files};
 
+use crate::access::{Access, TeamAccess};
 use crate::harness::{Status, command, describe, parse, vivat, words};
 use crate::loads::Lake;
 use crate::place::Place;
@@ -55,6 +56,7 @@ pub struct Home {
     dir: Arc<TempDir>,
     addresses: String,
     admin: Keyring,
+    pub team: TeamAccess,
     /// `None` if the workers share no folder.
     pub lake: Option<Lake>,
     /// `None` if the workers have no object store.
@@ -119,6 +121,10 @@ impl Home {
         let text = admin.current().to_pem();
         files::create(&dir.path().join(IDENTITY), &text).expect("the file can be created");
         Self {
+            team: TeamAccess::new(Access {
+                addresses: place.addresses(),
+                identity: dir.path().join(IDENTITY),
+            }),
             dir: Arc::new(dir),
             addresses: place.addresses(),
             admin,
@@ -170,9 +176,10 @@ impl Home {
     /// Runs a command of the team, which finds the cluster in its environment.
     pub fn run_once(&self, mut command: Command) -> Output {
         let is_lossy = self.tally.lossy_commands.load(Ordering::SeqCst) > 0;
+        let access = self.team.current();
         command
-            .env("VIVAT_CLUSTER", &self.addresses)
-            .env("VIVAT_IDENTITY", self.path(IDENTITY))
+            .env("VIVAT_CLUSTER", access.addresses)
+            .env("VIVAT_IDENTITY", access.identity)
             .env(LOST_REPLIES, if is_lossy { "100" } else { "0" });
         let mut command = assert_cmd::Command::from_std(command);
         let output = command

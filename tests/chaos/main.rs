@@ -30,6 +30,7 @@
 
 #![expect(clippy::print_stdout, reason = "the program prints its results")]
 
+mod access;
 mod clients;
 mod faults;
 #[path = "../cluster/harness/mod.rs"]

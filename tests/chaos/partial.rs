@@ -14,12 +14,15 @@ use vivat_testkit::failpoints::Hang;
 use vivat_testkit::mounts::Change;
 use vivat_testkit::store_front::Refusing;
 
+use crate::access::OtherAccess;
 use crate::harness::StoppedQueries;
 use crate::harness::network::CutOff;
 use crate::home::{Home, JOB_DEADLINE, poll_within};
 use crate::jobs::Kind;
+use crate::lanes::Work;
 use crate::place::Place;
-use crate::{Node, WORKERS};
+use crate::team::Typed;
+use crate::{MASTERS, Node, WORKERS};
 
 /// The store is away for at least this long. A job that does not wait has failed by then.
 const OUTAGE_MIN: Duration = Duration::from_secs(30);
@@ -46,11 +49,15 @@ pub enum Partial {
     EmptyMount,
     /// The store answers 503.
     BusyStore,
+    /// The team's identity has expired.
+    ExpireClient,
+    /// The team was told one master, and that one is killed.
+    KillKnownMaster,
 }
 
 impl Partial {
     /// All of them. If the workers take turns, each gets only one that overrules it.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::FreezeDisk,
         Self::StopQueryProcesses,
         Self::LoseMount,
@@ -60,6 +67,8 @@ impl Partial {
         Self::WakeLate,
         Self::EmptyMount,
         Self::BusyStore,
+        Self::ExpireClient,
+        Self::KillKnownMaster,
     ];
 
     /// Returns true if signals and failpoints are all that it needs.
@@ -68,15 +77,16 @@ impl Partial {
     }
 
     /// Returns the kind of job that meets it.
-    pub fn victim(self) -> Kind {
+    pub fn victim(self) -> Work {
         match self {
-            Self::StopQueryProcesses | Self::EmptyMount => Kind::Load,
-            Self::StaleKey | Self::BusyStore => Kind::Store,
+            Self::StopQueryProcesses | Self::EmptyMount => Work::Submitted(Kind::Load),
+            Self::StaleKey | Self::BusyStore => Work::Submitted(Kind::Store),
             Self::FreezeDisk
             | Self::LoseMount
             | Self::CutOffWorker
             | Self::HangMount
-            | Self::WakeLate => Kind::SharedFolder,
+            | Self::WakeLate => Work::Submitted(Kind::SharedFolder),
+            Self::ExpireClient | Self::KillKnownMaster => Work::Typed(Typed::Query),
         }
     }
 
@@ -87,7 +97,7 @@ impl Partial {
             Self::StopQueryProcesses | Self::HangMount | Self::WakeLate => &["stalled"],
             Self::CutOffWorker => &["unreachable"],
             Self::LoseMount | Self::EmptyMount | Self::StaleKey => &["overruled"],
-            Self::BusyStore => &[],
+            Self::BusyStore | Self::ExpireClient | Self::KillKnownMaster => &[],
         };
         health["is_healthy"] == false && causes.iter().any(|cause| health["cause"] == *cause)
     }
@@ -102,6 +112,10 @@ impl Partial {
         dice: &mut Dice,
         hold: Duration,
     ) -> Option<Duration> {
+        if matches!(self, Self::ExpireClient | Self::KillKnownMaster) {
+            self.cause_for_team(place, home, worker % MASTERS);
+            return None;
+        }
         let worker = self.unblamed_worker(home, worker);
         home.tally.costly_faults.fetch_add(1, Ordering::SeqCst);
         let began = Instant::now();
@@ -136,6 +150,25 @@ impl Partial {
         }
         home.tally.costly_faults.fetch_add(1, Ordering::SeqCst);
         named_after
+    }
+
+    /// Causes a fault of the team's access, until a command that began with it has ended.
+    fn cause_for_team(self, place: &mut impl Place, home: &Home, seat: usize) {
+        let access = if self == Self::ExpireClient {
+            OtherAccess::with_identity(home, &place.expired_admin())
+        } else {
+            OtherAccess::with_one_address(home, seat, &place.admin().current())
+        };
+        let has_struck = || Some(access.has_struck());
+        poll_within(JOB_DEADLINE, &self.to_string(), has_struck, |has| *has);
+
+        if self == Self::KillKnownMaster {
+            place.kill(Node::Master(seat));
+            Typed::Query.run(home);
+            place.start(Node::Master(seat));
+            home.await_steady(WORKERS);
+        }
+        home.await_running_jobs();
     }
 
     /// Returns the first worker from `wanted` on that is not blamed for such a fault already.
@@ -173,6 +206,8 @@ impl fmt::Display for Partial {
             Self::WakeLate => "wake-late",
             Self::BusyStore => "busy-store",
             Self::EmptyMount => "empty-mount",
+            Self::ExpireClient => "expire-client",
+            Self::KillKnownMaster => "kill-known-master",
         })
     }
 }

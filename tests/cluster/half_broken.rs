@@ -5,8 +5,10 @@
 //! unless it is not asking for work at that moment. So a test repeats its job until the fault has
 //! struck, and checks every result.
 
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::Write;
+use std::os::unix::fs::symlink;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -26,17 +28,16 @@ use crate::harness::{
 
 /// An attempt then stalls in three seconds, and a worker returns in six.
 const SPEED: u32 = 10;
-/// As in the limits of the masters. `SPEED` does not shorten it.
-const MISSED_AGAIN_AFTER_MS: u64 = 5_000;
 const BAD: usize = 0;
 /// The failpoint in a worker's check of its disk.
 pub const DISK_POINT: &str = "disk-check";
 const TO_BAD_WORKER: &str = "--policy=round-robin";
 /// A fault must strike within so many jobs.
 const JOBS_MAX: usize = 10;
-/// The exit codes for an input that does not exist, and of a probe that fails.
+/// The exit codes for an input that does not exist, of a probe that fails, and for left-out inputs.
 const EXIT_NOT_FOUND: i32 = 3;
 const EXIT_UNAVAILABLE: i32 = 5;
+const EXIT_INPUTS_FAILED: i32 = 8;
 /// How long a command is silent at the real times, if this variable does not say it.
 const SILENCE_VARIABLE: &str = "VIVAT_SILENT_SECONDS";
 const SILENT_SECONDS: u64 = 75;
@@ -257,12 +258,18 @@ fn load_whose_planner_sees_an_empty_folder_loads_the_new_files() {
     load(&cluster, 1);
 
     let _empty = break_mount(&mut cluster, "logs", BrokenMount::Empty);
-    let mut files = 2..;
-    let mut is_overruled = |_| overruling(&load(&cluster, files.next().unwrap_or(0))).is_some();
-    repeat_until("a remark", &mut is_overruled);
-    // Only the same absence after this time marks the worker.
-    thread::sleep(Duration::from_millis(MISSED_AGAIN_AFTER_MS));
-    repeat_until("a second remark", &mut is_overruled);
+    let files = Cell::new(1);
+    let load_next = || {
+        files.set(files.get() + 1);
+        load(&cluster, files.get())
+    };
+    repeat_until("a remark", |_| overruling(&load_next()).is_some());
+    // Only the same absence some seconds later marks the worker.
+    let health = || {
+        load_next();
+        Some(all_health(&cluster))
+    };
+    cluster.poll("a verdict", health, |all| all[BAD]["cause"] == "overruled");
     await_verdict(&cluster, "impaired", "overruled");
 }
 
@@ -299,6 +306,46 @@ fn worker_without_the_mount_of_the_output_writes_nothing_below_the_mount_point()
             assert!(below.is_empty(), "{below:?} after {}", job.0);
             overruling(&job).is_some()
         });
+    }
+}
+
+#[test]
+fn keep_going_leaves_out_an_input_that_no_worker_can_read_and_marks_nobody() {
+    let cluster = start(&fast());
+    write(cluster.dir(), "in/a", "ant");
+    symlink("gone", cluster.path("in/b")).expect("the test owns it");
+    let inputs = [url(&cluster, "in/a"), url(&cluster, "in/b")].join(" ");
+    let line = format!("each {inputs} --output copies --keep-going --stdout {{name}} -- cat {{}}");
+    let said = describe(&run(&cluster, &line, EXIT_INPUTS_FAILED));
+    assert!(said.contains("in/b"), "{said}");
+    assert_eq!(results(&cluster.path("copies")), json!({"a": "ant"}));
+    assert_eq!(overruling(&cluster.await_job_end("job-1")), None);
+    assert_nobody_blamed(&cluster);
+}
+
+#[test]
+fn keep_going_leaves_out_no_input_that_only_one_worker_misses() {
+    let Some(mut cluster) = start_with_own_mounts() else {
+        return;
+    };
+    write(cluster.dir(), "nas/b", "bee");
+    write(cluster.dir(), "in/c", "cat");
+    // The first link leads nowhere for all workers, and the second only for the bad one.
+    for (target, link) in [("gone", "in/a"), ("../nas/b", "in/b")] {
+        symlink(target, cluster.path(link)).expect("the test owns it");
+    }
+    let _missing = break_mount(&mut cluster, "nas", BrokenMount::Missing);
+    let input = url(&cluster, "in");
+    for attempts in [4, 1] {
+        let output = format!("copies-{attempts}");
+        let flags = format!(
+            "--output {} --max-attempts {attempts}",
+            url(&cluster, &output)
+        );
+        let line = format!("each {input} {flags} --keep-going --stdout {{name}} -- cat {{}}");
+        run(&cluster, &line, EXIT_INPUTS_FAILED);
+        let copies = results(&cluster.path(&output));
+        assert_eq!(copies, json!({"b": "bee", "c": "cat"}));
     }
 }
 

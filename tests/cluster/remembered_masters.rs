@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 use std::time::{Duration, SystemTime};
 
-use vivat_identity::{Authority, Credential, PendingCredential, Validity, files};
+use vivat_identity::{Credential, Validity, files};
 
 use crate::harness::{Cluster, Extras, Process, Shape, command, describe, parse, vivat};
 
@@ -81,20 +81,6 @@ fn member_and_worker_that_joined_by_one_address_outlive_that_master() {
     assert_eq!(list.matches("\nmaster ").count(), 2, "{list}");
 }
 
-/// Returns a credential with the same key, as it is five days after its 90 days have ended.
-fn expired(authority: &Authority, credential: &Credential) -> Credential {
-    let validity = Validity {
-        from: SystemTime::now() - DAY * 95,
-        until: SystemTime::now() - DAY * 5,
-    };
-    let pending = PendingCredential::of(credential).expect("its key is usable");
-    let request = pending.request().expect("the system gives randomness");
-    let certificate = authority.issue(&request, credential.identity(), validity);
-    let certificate = certificate.expect("the request is signed");
-    let accepted = pending.accept(certificate, authority.certificate().clone());
-    accepted.expect("the certificate is for this key")
-}
-
 fn is_valid(file: &Path) -> bool {
     let credential = Credential::load(file).expect("it holds an identity");
     credential.validity().until > SystemTime::now()
@@ -106,14 +92,14 @@ fn expired_member_and_first_admin_wait_for_their_renewal_and_nobody_else_gets_on
         workers: 0,
         ..Shape::ONE_MASTER
     });
-    let authority = cluster.identities().expect("it uses TLS").authority();
+    let identities = cluster.identities().expect("it uses TLS");
     let home = tempfile::tempdir().expect("a temporary directory");
     let token = cluster.run(&words("cluster token create --role client --id bob"));
     fs::write(home.path().join("token"), token).expect("the test owns it");
     assert_success(&as_member(home.path(), "cluster join @token"));
     let file = home.path().join("no-config/vivat/vivat.pem");
     let bob = Credential::load(&file).expect("he has joined");
-    files::replace(&file, &expired(authority, &bob).to_pem()).expect("the test owns it");
+    files::replace(&file, &identities.expired(&bob).to_pem()).expect("the test owns it");
     std::thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| assert_success(&as_member(home.path(), "job list")));
@@ -131,8 +117,10 @@ fn expired_member_and_first_admin_wait_for_their_renewal_and_nobody_else_gets_on
         ("client/submit/carol", "carol.pem", 6, false),
     ] {
         let identity = identity.parse().expect("it is written as identities are");
-        let issued = authority.credential(&identity, Validity::lasting(DAY));
-        let issued = expired(authority, &issued.expect("the system gives randomness"));
+        let issued = identities
+            .authority()
+            .credential(&identity, Validity::lasting(DAY));
+        let issued = identities.expired(&issued.expect("the system gives randomness"));
         files::create(&cluster.path("new"), &issued.to_pem()).expect("the test owns it");
         fs::rename(cluster.path("new"), cluster.path(name)).expect("the test owns it");
         let output = cluster.vivat(&["job", "list", "--identity", name]);

@@ -1,4 +1,4 @@
-//! A job waits for a web server that is away, and sends it few requests meanwhile.
+//! A job waits for a web server or a store that is away, and sends it few requests meanwhile.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -7,7 +7,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, Shape, describe};
+use vivat_testkit::moto::{Moto, create_bucket};
+use vivat_testkit::store_front::{Refusal, StoreFront};
+
+use crate::each::write;
+use crate::each_cluster::run;
+use crate::faults::await_true;
+use crate::harness::{Cluster, Extras, Shape, describe};
 
 const LINE: &str = "boat rope sail\n";
 const LINES: usize = 4_000;
@@ -167,4 +173,51 @@ fn put_waits_for_a_busy_server_and_says_so() {
     assert!(said.contains("waiting for http://127.0.0.1:"), "{said}");
     let page = LINE.repeat(LINES);
     assert_eq!(cluster.run(&["data", "cat", "words"]), page.as_bytes());
+}
+
+#[test]
+#[ignore = "slow"]
+fn tries_of_a_store_that_is_away_do_not_run_the_commands_again() {
+    let Some(moto) = Moto::start() else {
+        return;
+    };
+    create_bucket(moto.port(), "lake");
+    let front = StoreFront::start(moto.port()).expect("loopback has a free port");
+    let mut launcher = vec!["env".to_owned()];
+    for (name, value) in Moto::environment(front.port(), "secret") {
+        launcher.push(format!("{name}={value}"));
+    }
+    let extras = Extras {
+        worker_args: vec!["--sandbox=off".to_owned()],
+        worker_launchers: vec![launcher],
+        ..Extras::default()
+    };
+    let shape = Shape {
+        workers: 1,
+        ..Shape::ONE_MASTER
+    };
+    let cluster = Cluster::start_with(shape, &extras);
+
+    // The command ends only after the store has gone.
+    let dir = cluster.dir().display();
+    let script = format!(
+        "echo $1 >>{dir}/calls; while [ -d {dir} -a ! -e {dir}/go ]; do sleep 0.1; done; cat $1"
+    );
+    write(cluster.dir(), "copy.sh", script);
+    write(cluster.dir(), "in/a", "ant");
+    let line = "each in --output s3://lake/out --stdout {name} --detach -- sh copy.sh {}";
+    let job = String::from_utf8(run(&cluster, line, 0).stdout).expect("ids are text");
+    let job = job.trim_end();
+    let calls =
+        || std::fs::read_to_string(cluster.path("calls")).map_or(0, |text| text.lines().count());
+    await_true("the command runs", || calls() == 1);
+    let refusing = front.refuse(Refusal::Busy);
+    write(cluster.dir(), "go", "");
+
+    // These are the plan, the first attempt, and two tries.
+    cluster.await_job(job, "the second try", |job| job.attempts("started") >= 4);
+    assert_eq!(calls(), 1);
+    drop(refusing);
+    assert_eq!(cluster.await_success(job).attempts("failed"), 0);
+    assert_eq!(calls(), 2);
 }

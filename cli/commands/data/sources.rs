@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use vivat_files::source::{ListError, UrlFile, alternatives, list_all};
 use vivat_shared::dataset::{Shape, is_contained};
-use vivat_shared::files::GLOB_CHARACTERS;
+use vivat_shared::files::{GLOB_CHARACTERS, before_glob};
 use vivat_shared::job::{InputFormat, is_url};
 use vivat_shared::limits::PATH_BYTES_MAX;
 use vivat_shared::shown::shown;
@@ -307,7 +307,7 @@ impl SourceFinder {
 fn matches_of(pattern: &str) -> Result<Vec<PathBuf>, ListError> {
     let mut paths = Vec::new();
     for glob in alternatives(pattern).map_err(ListError::Pattern)? {
-        let fixed = &glob[..glob.find(GLOB_CHARACTERS).unwrap_or(glob.len())];
+        let fixed = before_glob(&glob);
         let (directory, rest) = glob.split_at(fixed.rfind('/').map_or(0, |slash| slash + 1));
         let found = list_all(&Path::new(".").join(directory), Some(rest))?;
         for path in found.files.iter().chain(&found.directories) {

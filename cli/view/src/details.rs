@@ -99,7 +99,8 @@ fn input_remarks(job: &JobView) -> Vec<Remark> {
 
 /// Says what two workers have seen, and which of them the job has believed.
 fn overruled_worker(overruled: OverruledWorker) -> Remark {
-    let (worker, witness) = (WorkerId(overruled.worker), WorkerId(overruled.witness));
+    let worker = WorkerId(overruled.worker);
+    let witness = WorkerId(overruled.witness);
     let text = format!(
         "{worker} reported \"{}\", but {witness} had no such problem with the same task. The job \
          went on without {worker}: {}",

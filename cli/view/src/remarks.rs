@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use serde::{Serialize, Serializer};
 use vivat_shared::attempt::SkippedRecord;
 use vivat_shared::compat::Figures;
-use vivat_shared::files::GLOB_CHARACTERS;
+use vivat_shared::files::before_glob;
 use vivat_shared::limits::SKIPPED_RECORDS_MAX;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::shown::{shown, thousands};
@@ -156,8 +156,8 @@ fn rank(inputs: &[String], file: &str) -> usize {
     let typed = |input: &String| input == file;
     inputs.iter().position(typed).unwrap_or_else(|| {
         let plain = |input: &str| {
-            let end = input.find(GLOB_CHARACTERS).unwrap_or(input.len());
-            file.starts_with(&input[..end]).then_some(end)
+            let prefix = before_glob(input);
+            file.starts_with(prefix).then_some(prefix.len())
         };
         let like = inputs.iter().enumerate().rev();
         let like = like.filter_map(|(at, input)| Some((plain(input)?, at)));

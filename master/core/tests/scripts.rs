@@ -363,6 +363,22 @@ fn snapshot_of_format_10_without_the_fields_that_were_added_later_is_read_whole(
 }
 
 #[test]
+fn expired_admins_are_renewed_from_the_upgrade_on_and_always_in_a_new_cluster() {
+    let since_ms = |lines: &str| {
+        let mut runner = script::Runner::default();
+        run(
+            &mut runner,
+            &format!("now 7000\nopen 1\n{lines}\nrestart\n---\n"),
+        );
+        runner.state().renews_admins_since_ms()
+    };
+    assert_eq!(since_ms("raise-level 4"), None);
+    assert_eq!(since_ms("raise-level 4\nraise-level 5"), Some(7_000));
+    assert_eq!(since_ms("register alpha\nraise-level 5"), Some(7_000));
+    assert_eq!(since_ms("raise-level 5"), Some(0));
+}
+
+#[test]
 fn result_expires_only_if_its_job_was_last_marked_as_temporary() {
     const MARK: &str = "mark-result job-1 temporary";
     let expires = |level: u32, before: &str, after: &str| {

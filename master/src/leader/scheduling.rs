@@ -13,7 +13,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use vivat_core::Demand;
 use vivat_core::command::{Command, Grant, Reply};
-use vivat_shared::view::WorkerLimit;
 
 use super::Leader;
 use super::error::LeaderError;
@@ -164,11 +163,11 @@ impl Leader {
 
     /// Chooses backup attempts for stragglers, if slots are free.
     fn choose_backups(&self) -> Vec<Grant> {
-        let mut liveness = self.sessions().liveness_of_attempts();
-        liveness.full = self.held_by(WorkerLimit::FullDisk);
+        let liveness = self.sessions().liveness_of_attempts();
         if !liveness.workers.values().any(|view| view.want > 0) {
             return Vec::new();
         }
+        let liveness = self.with_limits(liveness);
         let age_ms = self.raft.age_ms(self.term);
         let backups = self
             .raft

@@ -90,26 +90,14 @@ impl Leader {
 
     /// Asks for the attempts of jobs that wait for a store. Each would only ask the store again.
     pub(super) fn withhold_from_stores(&self, age_ms: u64) {
-        let now = Instant::now();
-        let Some(since) = now.checked_sub(PAUSE) else {
-            return;
-        };
         let jobs = self
             .raft
             .read(|state| vivat_core::duties::paused_jobs(state, age_ms));
         if jobs.is_empty() {
             return;
         }
-        let holders = self.sessions().holders(since);
-        let mut orders = Vec::new();
-        for mut holder in holders {
-            holder
-                .not_started
-                .retain(|attempt| jobs.contains(&attempt.job()));
-            if !holder.not_started.is_empty() {
-                orders.push((holder.worker, holder.not_started));
-            }
-        }
+        let now = Instant::now();
+        let orders = self.unstarted(now, |_, attempt| jobs.contains(&attempt.job()));
         self.ask_back(orders, now, "their store is away");
     }
 
@@ -119,26 +107,38 @@ impl Leader {
             let workers = state.workers().filter(|worker| worker.is_draining());
             workers.map(Worker::current).collect::<Vec<_>>()
         });
-        let now = Instant::now();
-        let (Some(since), false) = (now.checked_sub(PAUSE), draining.is_empty()) else {
+        if draining.is_empty() {
             return;
+        }
+        let now = Instant::now();
+        let orders = self.unstarted(now, |worker, attempt| {
+            draining.contains(&worker) && !attempt.task.kind.is_control()
+        });
+        for (worker, attempts) in orders {
+            self.sessions().order_take_back(worker, &attempts, now);
+            self.answer_pull(worker);
+        }
+    }
+
+    /// Returns the wanted attempts that have not started, of the workers that may be asked now.
+    fn unstarted(
+        &self,
+        now: Instant,
+        is_wanted: impl Fn(WorkerEpoch, AttemptId) -> bool,
+    ) -> Vec<(WorkerEpoch, Vec<AttemptId>)> {
+        let Some(since) = now.checked_sub(PAUSE) else {
+            return Vec::new();
         };
         let holders = self.sessions().holders(since);
-        for Holder {
-            worker,
-            not_started,
-            is_busy: _,
-        } in holders
-        {
-            let attempts: Vec<AttemptId> = not_started
-                .into_iter()
-                .filter(|attempt| !attempt.task.kind.is_control())
-                .collect();
-            if draining.contains(&worker) && !attempts.is_empty() {
-                self.sessions().order_take_back(worker, &attempts, now);
-                self.answer_pull(worker);
+        let mut found = Vec::new();
+        for holder in holders {
+            let mut attempts = holder.not_started;
+            attempts.retain(|attempt| is_wanted(holder.worker, *attempt));
+            if !attempts.is_empty() {
+                found.push((holder.worker, attempts));
             }
         }
+        found
     }
 }
 

@@ -24,7 +24,7 @@ pub struct GrantTerms {
     #[prost(bool, tag = "3")]
     pub waits_for_stores: bool,
     /// The paths and commands on which other workers have failed in this task. Long ones are cut,
-    /// and end with `…`.
+    /// and end with `…`. After the plan, they count only once the planner is among those workers.
     #[prost(string, repeated, tag = "4")]
     pub known_failed: Vec<String>,
     /// The job waits for a store now. The task should ask it before it does any work.
@@ -129,5 +129,15 @@ pub struct StoreGivenUp {
 
 impl Detail for StoreGivenUp {
     const KIND: &'static str = "stores-given-up";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Failure);
+}
+
+/// An attempt with side effects has failed before its first command. So its task may run again,
+/// even under `--max-attempts 1`.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct NoCommandBegun {}
+
+impl Detail for NoCommandBegun {
+    const KIND: &'static str = "failures-before-commands";
     const RULE: Rule = Rule::ONE.with_scope(Scope::Failure);
 }

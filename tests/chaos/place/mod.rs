@@ -12,7 +12,7 @@ pub use processes::Processes;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use vivat_identity::Keyring;
+use vivat_identity::{Credential, Keyring};
 use vivat_testkit::failpoints::Orders;
 
 use crate::Node;
@@ -35,6 +35,11 @@ pub trait Place {
 
     /// Returns the administrator's identity, which the clients use.
     fn admin(&self) -> Keyring;
+
+    /// Returns that identity as it is after its expiry.
+    fn expired_admin(&self) -> Credential {
+        unreachable!("refused by `cannot`");
+    }
 
     /// Returns a folder that this process and all workers have under the same path.
     fn shared_folder(&self) -> Option<PathBuf> {

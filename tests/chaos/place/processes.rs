@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use std::path::Path;
 use std::time::Duration;
 
-use vivat_identity::Keyring;
+use vivat_identity::{Credential, Keyring};
 use vivat_shared::health::SPEED_SET_BY_TESTS;
 use vivat_testkit::failpoints::Orders;
 use vivat_testkit::mounts::{BrokenMount, LoopDisk, own_mounts};
@@ -85,7 +85,11 @@ impl Processes {
     /// Returns why a partial fault is not possible on this machine.
     fn cannot_damage(&self, fault: Partial) -> Option<String> {
         match fault {
-            Partial::StopQueryProcesses | Partial::CutOffWorker | Partial::WakeLate => None,
+            Partial::StopQueryProcesses
+            | Partial::CutOffWorker
+            | Partial::WakeLate
+            | Partial::ExpireClient
+            | Partial::KillKnownMaster => None,
             Partial::FreezeDisk => self.disks.as_ref().err().cloned(),
             Partial::LoseMount | Partial::EmptyMount => self.shared_mounts.clone(),
             Partial::HangMount if !rustix::process::geteuid().is_root() => {
@@ -146,6 +150,11 @@ impl Place for Processes {
     fn admin(&self) -> Keyring {
         let identities = self.cluster.identities();
         identities.expect("the cluster uses TLS").admin().clone()
+    }
+
+    fn expired_admin(&self) -> Credential {
+        let identities = self.cluster.identities().expect("the cluster uses TLS");
+        identities.expired(&identities.admin().current())
     }
 
     fn shared_folder(&self) -> Option<std::path::PathBuf> {
@@ -291,7 +300,10 @@ impl Place for Processes {
             Partial::LoseMount => BrokenMount::Missing.put_over(lake, pid),
             Partial::EmptyMount => BrokenMount::Empty.put_over(&lake.join(RAW), pid),
             Partial::HangMount => BrokenMount::Hung.put_over(lake, pid),
-            Partial::StopQueryProcesses | Partial::WakeLate => unreachable!("it is portable"),
+            Partial::StopQueryProcesses
+            | Partial::WakeLate
+            | Partial::ExpireClient
+            | Partial::KillKnownMaster => unreachable!("{fault} begins without the place"),
         };
         Box::new(change.unwrap_or_else(|reason| panic!("{fault}: {reason}")))
     }

@@ -3,11 +3,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use vivat_client::ClientOptions;
 use vivat_ground::Transport;
 use vivat_identity::files::{self, AUTHORITY_FILE, IDENTITY_FILE};
-use vivat_identity::{Authority, Credential, Keyring, Validity};
+use vivat_identity::{Authority, Credential, Keyring, PendingCredential, Validity};
 
 /// The directory in which commands of [`super::command`] look for their configuration.
 pub const CONFIG_HOME: &str = "no-config";
@@ -38,6 +39,23 @@ impl Identities {
 
     pub fn authority(&self) -> &Authority {
         &self.authority
+    }
+
+    /// Returns a credential with the same key, as it is five days after its 90 days have ended.
+    pub fn expired(&self, credential: &Credential) -> Credential {
+        const DAY: Duration = Duration::from_secs(24 * 3_600);
+        let validity = Validity {
+            from: SystemTime::now() - DAY * 95,
+            until: SystemTime::now() - DAY * 5,
+        };
+        let pending = PendingCredential::of(credential).expect("its key is usable");
+        let request = pending.request().expect("the system gives randomness");
+        let certificate = self
+            .authority
+            .issue(&request, credential.identity(), validity);
+        let certificate = certificate.expect("the request is signed");
+        let accepted = pending.accept(certificate, self.authority.certificate().clone());
+        accepted.expect("the certificate is for this key")
     }
 
     pub fn authority_file(&self) -> PathBuf {

@@ -4,8 +4,8 @@
 use std::io::Write;
 
 use vivat_engine::{
-    CloseReport, CloseTask, EngineError, Executable, MapReport, MapTask, PlanReport, PlanTask,
-    ReduceReport, ReduceTask, StageEnd, StageTask, StagedProgram,
+    CloseReport, CloseTask, EngineError, Executable, MapReport, MapTask, PartReport, PlanReport,
+    PlanTask, ReduceTask, StageEnd, StageTask, StagedProgram,
 };
 use vivat_mapreduce::ProgramError;
 use vivat_programs::ProgramEntry;
@@ -70,7 +70,7 @@ impl StagedProgram for Words {
             ..PartOutput::default()
         };
         let counters = Counters::new();
-        Ok(StageEnd::Done(ReduceReport {
+        Ok(StageEnd::Done(PartReport {
             output,
             counters,
             details: Default::default(),
@@ -88,7 +88,7 @@ impl Executable for Words {
         Err(no_such_task())
     }
 
-    fn reduce(&self, _: &mut ReduceTask<'_>) -> Result<ReduceReport, EngineError> {
+    fn reduce(&self, _: &mut ReduceTask<'_>) -> Result<PartReport, EngineError> {
         Err(no_such_task())
     }
 

@@ -5,7 +5,7 @@ use vivat_mapreduce::{CsvHeader, ProgramError};
 use crate::error::EngineError;
 use crate::per_file::FileProgram;
 use crate::staged::StagedProgram;
-use crate::task::{CloseReport, CloseTask, MapReport, MapTask, ReduceReport, ReduceTask};
+use crate::task::{CloseReport, CloseTask, MapReport, MapTask, PartReport, ReduceTask};
 
 /// A program that the worker can run without knowing its types: one dynamic
 /// call per task.
@@ -22,7 +22,7 @@ pub trait Executable: Send + Sync {
     /// # Errors
     ///
     /// See [`EngineError`]. The output cannot be used after an error.
-    fn reduce(&self, task: &mut ReduceTask<'_>) -> Result<ReduceReport, EngineError>;
+    fn reduce(&self, task: &mut ReduceTask<'_>) -> Result<PartReport, EngineError>;
 
     /// Ends a round: passes the output of all reduces to the program.
     ///

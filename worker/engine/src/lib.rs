@@ -63,7 +63,7 @@ pub use staged::{
     StageSetting, StageTask, StagedProgram, Target,
 };
 pub use task::{
-    ClosePart, CloseReport, CloseTask, MapReport, MapTask, OpenPart, ReduceReport, ReduceTask,
+    ClosePart, CloseReport, CloseTask, MapReport, MapTask, OpenPart, PartReport, ReduceTask,
     SegmentData, SegmentSource,
 };
 pub use view::{ColumnError, RowsOfTable, TableView};

@@ -20,7 +20,7 @@ use crate::error::{EngineError, StorageUse};
 use crate::map::storage;
 use crate::merge::{Groups, Merge, MergeError, group_len};
 use crate::segment::{Finished, SegmentError, SegmentFile, SegmentReader, SegmentWriter};
-use crate::task::{ReduceReport, ReduceTask, SegmentSource};
+use crate::task::{PartReport, ReduceTask, SegmentSource};
 use vivat_failpoint::point;
 
 type Reader = SegmentReader<Box<dyn Read + Send>>;
@@ -72,7 +72,7 @@ impl Run {
 pub(crate) fn run<P: Program>(
     program: &P,
     task: &mut ReduceTask<'_>,
-) -> Result<ReduceReport, EngineError> {
+) -> Result<PartReport, EngineError> {
     let counter_set = CounterSet::default();
     let context = ReduceContext {
         partition: task.partition,
@@ -129,7 +129,7 @@ pub(crate) fn run<P: Program>(
             sums.insert(name.to_owned(), sum);
         }
     }
-    Ok(ReduceReport {
+    Ok(PartReport {
         output,
         counters: sums,
         details,

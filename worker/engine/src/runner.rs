@@ -6,7 +6,7 @@ use vivat_mapreduce::{CsvHeader, Program, ProgramError};
 
 use crate::error::EngineError;
 use crate::executable::Executable;
-use crate::task::{CloseReport, CloseTask, MapReport, MapTask, ReduceReport, ReduceTask};
+use crate::task::{CloseReport, CloseTask, MapReport, MapTask, PartReport, ReduceTask};
 use crate::view::TableView;
 use crate::{close, map, reduce};
 
@@ -38,7 +38,7 @@ impl<P: Program> Executable for Runner<P> {
         map::run(&self.program, self.view.as_deref(), task)
     }
 
-    fn reduce(&self, task: &mut ReduceTask<'_>) -> Result<ReduceReport, EngineError> {
+    fn reduce(&self, task: &mut ReduceTask<'_>) -> Result<PartReport, EngineError> {
         map::free_spare_memory();
         reduce::run(&self.program, task)
     }

@@ -17,7 +17,7 @@ use crate::error::EngineError;
 use crate::input::{InputOpener, WholeFile, WholeInput};
 use crate::segment::SegmentCompression;
 use crate::table_files::TableDefinition;
-use crate::task::ReduceReport;
+use crate::task::PartReport;
 
 /// The plan of a survey begins with this, and no other plan does.
 pub const SURVEY_MARK: &[u8] = b"vivat survey\n";
@@ -190,7 +190,7 @@ pub trait SpillSpace: std::fmt::Debug + Send + Sync {
 #[derive(Debug)]
 pub enum StageEnd {
     /// Its output is complete.
-    Done(ReduceReport),
+    Done(PartReport),
     /// It needs another plan, for this reason.
     Outdated(ReplanReason),
 }

@@ -204,9 +204,9 @@ impl fmt::Debug for ReduceTask<'_> {
     }
 }
 
-/// The result of a reduce task.
+/// What a program reports of the part that it has written, in a reduce or in a task of a stage.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ReduceReport {
+pub struct PartReport {
     /// Size and checksum of the output.
     pub output: PartOutput,
     /// Built-in counters and the program's own.

@@ -42,8 +42,8 @@ pub(crate) struct Listed {
 pub(crate) struct LeftOut {
     /// The files that cannot be read, under `--keep-going`.
     pub(crate) failed: Vec<FailedInput>,
-    /// The cause of the first of them that another machine may be able to read.
-    pub(crate) machine_cause: Option<FailureCause>,
+    /// The causes of those that another machine may be able to read.
+    pub(crate) machine_causes: Vec<FailureCause>,
     /// How many objects have a name that begins with `_`. The client names such local files itself.
     hidden: u64,
     /// The logs of Delta tables among the objects.
@@ -55,9 +55,10 @@ impl LeftOut {
         let all = inputs.iter().map(|input| &input.left_out);
         Self {
             hidden: all.clone().map(|left_out| left_out.hidden).sum(),
-            machine_cause: all
+            machine_causes: all
                 .clone()
-                .find_map(|left_out| left_out.machine_cause.clone()),
+                .flat_map(|left_out| left_out.machine_causes.clone())
+                .collect(),
             failed: all.flat_map(|left_out| left_out.failed.clone()).collect(),
             ..Self::default()
         }
@@ -70,7 +71,7 @@ impl LeftOut {
             log: String::new(),
         });
         if cause.machine_subject().is_some() {
-            self.machine_cause.get_or_insert(cause);
+            self.machine_causes.push(cause);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use vivat_engine::{EngineError, ReduceReport};
+use vivat_engine::{EngineError, PartReport};
 use vivat_failpoint::point;
 use vivat_files::output::{Output, StagedFile, TableFiles};
 use vivat_shared::attempt::counters::REDUCE_OUTPUT_BYTES;
@@ -21,9 +21,6 @@ use crate::datasets::DatasetPart;
 
 /// The name of a part in the message about one of its blocks.
 const OUTPUT: &str = "the output";
-
-/// What a program reports of the part that it has written, in a reduce or in a task of a stage.
-pub(crate) type PartReport = ReduceReport;
 
 /// An open part. It counts only if [`Self::finish`] has succeeded and the attempt is accepted.
 pub(crate) struct StagedPart<'a> {

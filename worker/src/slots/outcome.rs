@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use vivat_shared::attempt::{AttemptFailure, Outcome, Work};
 use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::compat;
-use vivat_shared::details::DiscardedPlan;
+use vivat_shared::details::{DiscardedPlan, NoCommandBegun};
 use vivat_shared::ids::TaskKind;
 use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
 use vivat_shared::stage::ReplanReason;
@@ -49,6 +49,9 @@ impl Slots {
         if matches!(outcome, Outcome::Failed(_)) {
             // The next pull must say so if the disk is full, or it would bring the next failure.
             self.services.dir.check_full();
+            if grant.has_side_effects() && !grant.progress.is_past_recall() {
+                grant.tell(&NoCommandBegun {});
+            }
         }
         match &outcome {
             Outcome::Failed(failure) => tracing::warn!(

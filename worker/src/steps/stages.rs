@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
-use vivat_engine::{EngineError, SpillSpace, StageEnd, StageSetting, StageTask, WholeFile};
+use vivat_engine::{
+    EngineError, PartReport, SpillSpace, StageEnd, StageSetting, StageTask, WholeFile,
+};
 use vivat_failpoint::point;
 use vivat_shared::compat;
 use vivat_shared::details::{DiscardedPlan, StageReads};
@@ -18,7 +20,7 @@ use crate::attempt::opener::Opener;
 use crate::attempt::programs::BuiltProgram;
 use crate::attempt::{Attempt, Fault};
 use crate::datasets::Served;
-use crate::outputs::part::{PartReport, StagedPart};
+use crate::outputs::part::StagedPart;
 
 /// Returns the time and the cluster of the kept stages, or else as they are now.
 pub(super) fn plan_basis(attempt: &Attempt<'_>, work: &PlanWork) -> PlanBasis {

@@ -1,11 +1,12 @@
 //! What all tasks that write a part have in common: reduces, and the tasks of stages.
 
+use vivat_engine::PartReport;
 use vivat_shared::attempt::{Outcome, counters};
 use vivat_shared::ids::DatasetId;
 
 use crate::attempt::times::Times;
 use crate::attempt::{Attempt, Fault};
-use crate::outputs::part::{PartReport, StagedPart};
+use crate::outputs::part::StagedPart;
 
 /// Opens the task's part, lets `write` fill it, and returns the outcome. The part is in `dataset`
 /// if the grant names one.

@@ -179,7 +179,9 @@ fn who_may(role: &str) -> String {
 
 /// Returns why somebody may not join, and what to type.
 fn not_admitted(reason: &str, message: String) -> Failure {
-    let refusal = JoinRefusal::ALL.into_iter().find(|it| it.word() == reason);
+    let refusal = JoinRefusal::ALL
+        .into_iter()
+        .find(|refusal| refusal.word() == reason);
     let Some(refusal) = refusal else {
         return Failure::new("not-admitted", exit::NOT_ALLOWED, message);
     };

@@ -15,7 +15,7 @@ use super::Context;
 use super::effects::{end_job, has_lost_input, input_of, release};
 use super::finish_attempt::outdate;
 use super::full_disk::fills_disk_alone;
-use super::second_opinion::{Doubt, doubt_failure};
+use super::second_opinion::doubt_failure;
 use crate::command::Event;
 use crate::level::Level;
 use crate::scheduler::{InputAvailability, input_availability, missing_holders};
@@ -27,9 +27,9 @@ use crate::state::{Active, AttemptLoss, Job, JobEnd, State};
 pub(super) enum Charge {
     /// As its cause and the job's limit of attempts say.
     Usual,
-    /// It ends the job.
+    /// The failure ends the job.
     Final,
-    /// It does not end the job, because another worker is asked first.
+    /// The job goes on, because another worker is asked first.
     Opinion,
     /// As a loss: the task only has to run elsewhere, or later. Losses are limited, too.
     Loss,
@@ -60,14 +60,13 @@ pub(super) fn take_failure(
     {
         active.unsettled = Some(attempt);
     }
-    let (task, cause) = (attempt.task, &failure.cause);
-    let charge = match doubt_failure(context.state, task, worker.worker, cause, run) {
-        Doubt::Recorded => Charge::Opinion,
-        Doubt::Unrecorded => Charge::Loss,
+    let cause = &failure.cause;
+    let charge = match doubt_failure(context.state, attempt.task, worker.worker, cause, run) {
+        Some(charge) => charge,
         // A job that may not wait at all has its usual attempts instead.
-        Doubt::None if given_up.is_some_and(|store| store.waited_ms > 0) => Charge::Final,
-        Doubt::None if may_be_read(context.state, task, cause) => Charge::Loss,
-        Doubt::None => Charge::Usual,
+        None if given_up.is_some_and(|store| store.waited_ms > 0) => Charge::Final,
+        None if may_be_read(context.state, attempt.task, cause) => Charge::Loss,
+        None => Charge::Usual,
     };
     fail(context, attempt, worker, failure, charge);
 
@@ -150,8 +149,10 @@ pub(super) fn fail(
 /// Returns true if a task could not reach its blocks, but a worker has them or may return with
 /// them. This happens because a dead worker is not declared lost at once.
 fn may_be_read(state: &State, task: TaskId, cause: &FailureCause) -> bool {
-    let is_about_input = matches!(cause, FailureCause::InputUnreachable { .. });
-    let Some(job) = state.job(task.round.job).filter(|_| is_about_input) else {
+    if !matches!(cause, FailureCause::InputUnreachable { .. }) {
+        return false;
+    }
+    let Some(job) = state.job(task.round.job) else {
         return false;
     };
     if let Some((_, stage)) = job.active().and_then(Active::stage) {
@@ -169,8 +170,10 @@ fn may_be_read(state: &State, task: TaskId, cause: &FailureCause) -> bool {
 
 /// If a map could not read its dataset, extends the cause with the lost workers that hold the data.
 fn with_holders(state: &State, task: TaskId, cause: &FailureCause) -> FailureCause {
+    if task.kind != TaskKind::Map || state.level() < Level::V0_2 {
+        return cause.clone();
+    }
     let job = state.job(task.round.job);
-    let job = job.filter(|_| task.kind == TaskKind::Map && state.level() >= Level::V0_2);
     let holders = job.map_or_else(Vec::new, |job| missing_holders(state, job, task.index));
     match cause {
         FailureCause::InputUnreachable { path, detail } if !holders.is_empty() => {

@@ -13,38 +13,27 @@ use vivat_shared::run_time::RunReport;
 use vivat_shared::shown::{shorten, shown};
 use vivat_shared::task_settings::{self, KEEP_GOING};
 
+use super::fail_attempt::Charge;
 use crate::level::Level;
-use crate::state::{Claim, Job, Opinion, Overruling, State, others_to_ask, runs_once};
+use crate::state::{Claim, Job, Opinion, Overruling, State, must_not_repeat, others_to_ask};
 
-/// What follows from a failure that may depend on the machine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Doubt {
-    /// The failure counts like any other.
-    None,
-    /// It is recorded as an opinion, and the task goes to another worker.
-    Recorded,
-    /// There is no room to record it. The task still goes to another worker.
-    Unrecorded,
-}
-
-/// Records a failure as an opinion, unless it is the last word.
+/// Records a failure as an opinion, and returns how it counts while another worker is asked.
+/// Returns `None` if the failure is the last word.
 pub(super) fn doubt_failure(
     state: &mut State,
     task: TaskId,
     worker: WorkerId,
     cause: &FailureCause,
     run: &RunReport,
-) -> Doubt {
-    let Some(subject) = cause.machine_subject().map(bounded) else {
-        return Doubt::None;
-    };
+) -> Option<Charge> {
+    let subject = bounded(cause.machine_subject()?);
     // A store that is away is away for everybody.
     if state.level < Level::V0_6 || run.details.get::<StoreOutage>().is_some() {
-        return Doubt::None;
+        return None;
     }
-    let job = state.job(task.round.job);
-    if job.is_none_or(|job| is_last_word(state, job, task, worker, &subject)) {
-        return Doubt::None;
+    let job = state.job(task.round.job)?;
+    if must_not_repeat(job, task, run) || is_last_word(state, job, task, worker, &subject) {
+        return None;
     }
 
     let is_missing = matches!(
@@ -52,24 +41,29 @@ pub(super) fn doubt_failure(
         FailureCause::InputNotFound { .. } | FailureCause::CommandNotFound { .. }
     );
     // A plan that has found places absent itself proves nothing against others that have.
-    let claim = if is_missing || run.details.get::<Absence>().is_some() {
+    let absent = absences(run);
+    let claim = if is_missing || !absent.is_empty() {
         Claim::Missing
     } else {
         Claim::Unusable
     };
     let opinion = Opinion {
         worker,
-        subjects: vec![subject],
-        saw: bounded(&cause.to_string()),
+        subjects: [vec![subject], absent].concat(),
+        error: Some(bounded(&cause.to_string())),
         claim,
         age_ms: state.age_ms,
     };
-    let active = state.active_mut(task.round.job);
-    if active.is_some_and(|active| active.opinions.add(task, opinion)) {
-        Doubt::Recorded
+    let is_recorded = state
+        .active_mut(task.round.job)?
+        .opinions
+        .add(task, opinion);
+    // Without room for the opinion, the task still goes to another worker.
+    Some(if is_recorded {
+        Charge::Opinion
     } else {
-        Doubt::Unrecorded
-    }
+        Charge::Loss
+    })
 }
 
 fn is_last_word(state: &State, job: &Job, task: TaskId, worker: WorkerId, subject: &str) -> bool {
@@ -77,7 +71,7 @@ fn is_last_word(state: &State, job: &Job, task: TaskId, worker: WorkerId, subjec
         return true;
     };
     let others = || others_to_ask(state, job, worker);
-    if !opinions.has_room_for(task, worker) || runs_once(job, task) {
+    if !opinions.has_room_for(task, worker) {
         return true;
     }
     if others().next().is_none() {
@@ -103,38 +97,41 @@ pub(super) fn doubt_outage(
     worker: WorkerId,
     outage: &StoreOutage,
 ) -> bool {
-    let is_settled = state.job(task.round.job).is_none_or(|job| {
-        job.active().is_none_or(|active| {
-            active.store_wait.is_some()
-                || active.opinions.is_unreached_by_other(&outage.store, worker)
-                || !active.opinions.has_room_for(task, worker)
-        }) || others_to_ask(state, job, worker).next().is_none()
-    });
+    let Some(job) = state.job(task.round.job) else {
+        return false;
+    };
+    let Some(active) = job.active() else {
+        return false;
+    };
+    let is_confirmed =
+        active.store_wait.is_some() || active.opinions.is_unreached_by_other(&outage.store, worker);
+    let can_ask = active.opinions.has_room_for(task, worker)
+        && others_to_ask(state, job, worker).next().is_some();
+    if is_confirmed || !can_ask {
+        return false;
+    }
+
     let opinion = Opinion {
         worker,
         subjects: vec![outage.store.clone()],
-        saw: bounded(&format!("{}: {}", outage.store, outage.answer)),
+        error: Some(bounded(&format!("{}: {}", outage.store, outage.answer))),
         claim: Claim::Unreached,
         age_ms: state.age_ms,
     };
-    !is_settled
-        && state
-            .active_mut(task.round.job)
-            .is_some_and(|active| active.opinions.add(task, opinion))
+    state
+        .active_mut(task.round.job)
+        .is_some_and(|active| active.opinions.add(task, opinion))
 }
 
 /// Records what a plan has found absent, if that is why it was handed back.
 pub(super) fn doubt_absences(state: &mut State, task: TaskId, worker: WorkerId, run: &RunReport) {
     let subjects = absences(run);
-    let Some(first) = subjects.first() else {
-        return;
-    };
-    if state.level < Level::V0_6 {
+    if subjects.is_empty() || state.level < Level::V0_6 {
         return;
     }
     let opinion = Opinion {
         worker,
-        saw: describe_absence(first),
+        error: None,
         subjects,
         claim: Claim::Absent,
         age_ms: state.age_ms,
@@ -187,14 +184,30 @@ fn refuted_subject<'o>(opinion: &'o Opinion, accepted: &RunReport) -> Option<&'o
 
 /// Makes the job avoid a worker and say why, and leaves the evidence for the leader.
 fn overrule(state: &mut State, job: JobId, opinion: &Opinion, subject: &str, witness: WorkerId) {
-    let (worker, age_ms) = (opinion.worker, state.age_ms);
+    let worker = opinion.worker;
+    let age_ms = state.age_ms;
+    // A place may have been filled since, and a store may have come back.
+    let is_proven = state.is_registered(worker)
+        && (matches!(opinion.claim, Claim::Missing | Claim::Unusable)
+            || state.health.note_missed(worker, &bounded(subject), age_ms));
+    if is_proven {
+        let overruling = Overruling {
+            job,
+            witness,
+            age_ms,
+        };
+        state.health.overruled.insert(worker, overruling);
+    } else if opinion.claim == Claim::Unreached {
+        // A short outage of the store must not cost a long job one of its workers.
+        return;
+    }
+
     if let Some(active) = state.active_mut(job) {
         active.opinions.overruled.insert(worker);
     }
-    let saw = if opinion.claim == Claim::Absent {
-        describe_absence(subject)
-    } else {
-        opinion.saw.clone()
+    let saw = match &opinion.error {
+        Some(error) => error.clone(),
+        None => bounded(&format!("nothing at {}", shown(subject))),
     };
     if let Some(reported) = state.reported_mut(job) {
         reported.lasting.add(&OverruledWorker {
@@ -202,19 +215,6 @@ fn overrule(state: &mut State, job: JobId, opinion: &Opinion, subject: &str, wit
             saw,
             witness: witness.0,
         });
-    }
-
-    // A place may have been filled since, and a store may have come back.
-    let is_proof = matches!(opinion.claim, Claim::Missing | Claim::Unusable);
-    if state.is_registered(worker)
-        && (is_proof || state.health.note_missed(worker, &bounded(subject), age_ms))
-    {
-        let overruling = Overruling {
-            job,
-            witness,
-            age_ms,
-        };
-        state.health.overruled.insert(worker, overruling);
     }
 }
 
@@ -225,11 +225,8 @@ fn absences(run: &RunReport) -> Vec<String> {
         .collect()
 }
 
-fn describe_absence(place: &str) -> String {
-    bounded(&format!("nothing at {}", shown(place)))
-}
-
-fn bounded(text: &str) -> String {
+/// Cuts a worker's text to the length that the state keeps.
+pub(super) fn bounded(text: &str) -> String {
     let mut text = text.to_owned();
     shorten(&mut text, STATUS_BYTES_MAX);
     text

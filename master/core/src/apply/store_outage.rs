@@ -5,20 +5,18 @@
 
 use vivat_shared::details::{StoreAnswered, StoreGivenUp, StoreOutage};
 use vivat_shared::ids::{AttemptId, TaskId, WorkerId};
-use vivat_shared::limits::STATUS_BYTES_MAX;
 use vivat_shared::run_time::RunReport;
-use vivat_shared::shown::shorten;
 use vivat_shared::task_settings::outage_wait_ms;
 
-use super::second_opinion::doubt_outage;
+use super::second_opinion::{bounded, doubt_outage};
 use crate::level::Level;
-use crate::state::{Job, State, StoreWait, runs_once};
+use crate::state::{Job, State, StoreWait, must_not_repeat};
 
 /// What a job does about a store that is away.
 pub(super) enum OutageResponse {
-    /// It waits, or first lets another worker try.
+    /// The job waits, or first lets another worker try.
     Wait,
-    /// It has waited for as long as it may.
+    /// The job has waited for as long as it may.
     GiveUp(StoreGivenUp),
 }
 
@@ -35,12 +33,13 @@ pub(super) fn note_outage(
     let mut outage = run.details.get::<StoreOutage>()?;
     let id = task.round.job;
     let job = state.job(id)?;
-    if !is_believed(job, &outage) || runs_once(job, task) {
+    if !is_believed(job, &outage) || must_not_repeat(job, task, run) {
         return None;
     }
-    let (age_ms, limit_ms) = (state.age_ms, outage_wait_ms(job.current_step()?));
-    shorten(&mut outage.store, STATUS_BYTES_MAX);
-    shorten(&mut outage.answer, STATUS_BYTES_MAX);
+    let age_ms = state.age_ms;
+    let limit_ms = outage_wait_ms(job.current_step()?);
+    outage.store = bounded(&outage.store);
+    outage.answer = bounded(&outage.answer);
     // Without an answer, the fault may be this worker's own firewall or name server.
     if !outage.is_certain && limit_ms > 0 && doubt_outage(state, task, worker, &outage) {
         return Some(OutageResponse::Wait);

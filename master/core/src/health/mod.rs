@@ -41,7 +41,7 @@ const OVERRULED_FOR_MS: u64 = 10 * 60 * 1_000;
 const STALL_MEMORY_MS: u64 = 60 * 60 * 1_000;
 
 /// For how long a proven stall counts against its worker. That covers a lost proposal.
-const STRIKE_MS: u64 = 10_000;
+const PROVEN_STALL_MS: u64 = 10_000;
 
 /// A longer time between two heartbeats means that the worker was away. An idle worker of a large
 /// cluster sends one every ten seconds.
@@ -68,7 +68,7 @@ struct Seen {
     heard_ms: u64,
     /// Since when its heartbeats have come without a gap.
     steady_since_ms: u64,
-    strike: Option<Strike>,
+    proven_stall: Option<ProvenStall>,
     /// When there last was evidence against it, or this leader first heard it.
     bad_ms: u64,
     /// When it last became unhealthy.
@@ -80,7 +80,7 @@ struct Seen {
 
 /// The last stall that was proven against a worker.
 #[derive(Debug)]
-struct Strike {
+struct ProvenStall {
     /// When the leader first judged by it.
     judged_ms: Option<u64>,
     reason: String,
@@ -171,7 +171,7 @@ impl Watch {
             checks: Checks::default(),
             heard_ms: age_ms,
             steady_since_ms: age_ms,
-            strike: None,
+            proven_stall: None,
             bad_ms: age_ms,
             excluded_ms: None,
             relapses: 0,
@@ -222,7 +222,7 @@ impl Watch {
                     "{stalled} made no progress there for {time}, and its task succeeded on \
                      {winner}"
                 );
-                seen.strike = Some(Strike {
+                seen.proven_stall = Some(ProvenStall {
                     judged_ms: None,
                     reason,
                 });
@@ -349,6 +349,15 @@ impl Judgement<'_> {
 
     /// Returns the evidence for which a worker should get no work.
     fn find_grave(&self, worker: WorkerId, seen: &mut Seen) -> Option<Finding> {
+        // A stall also ages while a disk or a link explains it. Otherwise it would count after the
+        // repair.
+        if let Some(stall) = &mut seen.proven_stall {
+            let judged_ms = *stall.judged_ms.get_or_insert(self.age_ms);
+            if self.age_ms > judged_ms + PROVEN_STALL_MS / self.speed {
+                seen.proven_stall = None;
+            }
+        }
+
         if let Some(problem) = &seen.checks.disk_problem {
             return Some(Finding {
                 cause: HealthCause::Disk,
@@ -359,11 +368,9 @@ impl Judgement<'_> {
             let cause = HealthCause::Unreachable;
             return Some(Finding { cause, reason });
         }
-        let strike = seen.strike.as_mut()?;
-        let struck_ms = *strike.judged_ms.get_or_insert(self.age_ms);
-        (self.age_ms <= struck_ms + STRIKE_MS / self.speed).then(|| Finding {
+        seen.proven_stall.as_ref().map(|stall| Finding {
             cause: HealthCause::Stalled,
-            reason: strike.reason.clone(),
+            reason: stall.reason.clone(),
         })
     }
 

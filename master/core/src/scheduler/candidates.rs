@@ -5,10 +5,10 @@
 //! would take milliseconds per task. Only a task that avoids or prefers a worker needs a full scan.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
+use std::collections::{BTreeSet, BinaryHeap};
 
-use vivat_shared::ids::TaskKind;
+use vivat_shared::ids::{TaskKind, WorkerId};
 use vivat_shared::job::Policy;
 use vivat_shared::resources::Resources;
 use xxhash_rust::xxh3::xxh3_64;
@@ -127,8 +127,13 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     let seeing = (0..capacities.len()).filter(|&at| sees(capacities.worker(at)));
     let (mut permitting, refusing): (Vec<usize>, Vec<usize>) = seeing.partition(|&at| permits(at));
     narrow(&mut permitting, |at| !capacities.is_last_resort(at));
-    let doubted = want.job.active().map(|active| active.opinions.doubted());
-    if let Some(doubted) = doubted.filter(|doubted| !doubted.is_empty()) {
+    let doubted: BTreeSet<WorkerId> = want
+        .job
+        .active()
+        .into_iter()
+        .flat_map(|active| active.opinions.doubted())
+        .collect();
+    if !doubted.is_empty() {
         narrow(&mut permitting, |at| {
             let worker = capacities.worker(at).id;
             !doubted.contains(&worker) && !capacities.liveness.resting.contains(&worker)

@@ -252,7 +252,10 @@ impl<'a> Capacities<'a> {
         let held = |name: &str| {
             let tasks = earlier.tasks.iter().chain(&room.placed);
             let amounts = tasks.filter_map(|((job, kind), count)| {
-                let job = self.state.job(*job).filter(|_| !kind.is_control())?;
+                if kind.is_control() {
+                    return None;
+                }
+                let job = self.state.job(*job)?;
                 // Reduces that wait for maps must not keep those maps out (L1).
                 if *kind == TaskKind::Reduce && !job.active()?.round().maps.all_completed() {
                     return None;

@@ -62,7 +62,7 @@ pub fn grant_ahead(state: &State, waiting: &LivenessView, task: TaskId) -> Optio
     let active = job.active()?;
     let was_tried = active.table(task).is_some_and(|it| it.was_granted(0));
     let others_wait = demand(state, state.age_ms).control;
-    let is_plain = active.store_wait.is_none() && active.opinions.doubted().is_empty();
+    let is_plain = active.store_wait.is_none() && active.opinions.doubted().next().is_none();
     if was_tried || others_wait || !is_plain {
         return None;
     }

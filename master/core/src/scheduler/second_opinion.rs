@@ -8,7 +8,7 @@ use vivat_shared::task_settings::outage_wait_ms;
 use super::LivenessView;
 use crate::level::Level;
 use crate::limits::OPINION_WAIT_MS;
-use crate::state::{Active, Claim, Job, State, Worker, others_to_ask, runs_once};
+use crate::state::{Active, Claim, Job, State, Worker, others_to_ask};
 
 /// Returns the workers on which the next attempt of a task should not run.
 pub(crate) fn avoided(active: &Active, task: TaskId) -> Vec<WorkerId> {
@@ -27,7 +27,7 @@ pub(crate) fn avoided(active: &Active, task: TaskId) -> Vec<WorkerId> {
 #[must_use]
 pub fn is_doubted(job: &Job, worker: WorkerId) -> bool {
     job.active()
-        .is_some_and(|active| active.opinions.doubted().contains(&worker))
+        .is_some_and(|active| active.opinions.doubted().any(|doubted| doubted == worker))
 }
 
 /// Returns what the masters would do if a worker could not go on with a task. Plans and the tasks
@@ -38,8 +38,10 @@ pub(crate) fn grant_terms(
     task: TaskId,
     worker: WorkerId,
 ) -> Option<GrantTerms> {
-    let (active, step) = (job.active()?, job.current_step()?);
-    let (opinions, is_store_away) = (&active.opinions, active.store_wait.is_some());
+    let active = job.active()?;
+    let step = job.current_step()?;
+    let opinions = &active.opinions;
+    let is_store_away = active.store_wait.is_some();
     let is_plan = task.kind == TaskKind::Plan;
     let runs_inputs = task.kind == TaskKind::Reduce && step.kind() == StepKind::PerInput;
     if state.level() < Level::V0_6 || !(is_plan || runs_inputs || is_store_away) {
@@ -51,7 +53,8 @@ pub(crate) fn grant_terms(
     let has_other = if is_plan || earlier.is_empty() {
         others.next().is_some()
     } else {
-        others.any(|other| Some(other.id) == opinions.unasked_planner(task))
+        // The planner has seen the files, so it has the last word.
+        others.any(|other| Some(other.id) == opinions.planner)
     };
     let subjects = |claims: &[Claim]| {
         earlier
@@ -60,12 +63,15 @@ pub(crate) fn grant_terms(
             .flat_map(|opinion| opinion.subjects.iter().cloned())
             .collect()
     };
-    let may_repeat = !runs_once(job, task);
+    let known_failed = match opinions.unasked_planner(task) {
+        Some(_) => Vec::new(),
+        None => subjects(&[Claim::Missing, Claim::Unusable]),
+    };
     Some(GrantTerms {
-        asks_others: may_repeat && has_other && opinions.has_room_for(task, worker),
+        asks_others: has_other && opinions.has_room_for(task, worker),
         known_absent: subjects(&[Claim::Absent]),
-        known_failed: subjects(&[Claim::Missing, Claim::Unusable]),
-        waits_for_stores: may_repeat && outage_wait_ms(step) > 0,
+        known_failed,
+        waits_for_stores: outage_wait_ms(step) > 0,
         is_store_away,
     })
 }
@@ -73,21 +79,21 @@ pub(crate) fn grant_terms(
 /// How little a worker's opinion is worth. The fields are in the order of their weight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Drawbacks {
-    /// It takes no work at this hour.
+    /// The worker takes no work at this hour.
     is_resting: bool,
-    /// It was asked already. If all were, the one that has seen most does the task.
-    own_opinion: Option<Blindness>,
+    /// The worker was asked already. If all were, the one that has seen most does the task.
+    own_opinion: Option<Shortfall>,
     is_not_planner: bool,
-    /// Something else is known to be wrong with it.
+    /// Something else is known to be wrong with the worker.
     is_impaired: bool,
     is_not_last_reader: bool,
-    /// It may share the mounts of a worker that was asked.
+    /// The worker may share the mounts of one that was asked.
     is_on_asked_host: bool,
 }
 
 /// How much a worker has missed, by its own opinion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Blindness {
+struct Shortfall {
     /// Another worker has seen something there.
     is_contradicted: bool,
     has_failed: bool,
@@ -135,7 +141,7 @@ impl<'a> Question<'a> {
             is_resting: self.liveness.resting.contains(&worker.id),
             own_opinion: opinions
                 .given_by(self.task, worker.id)
-                .map(|own| Blindness {
+                .map(|own| Shortfall {
                     is_contradicted: opinions
                         .about(self.task)
                         .iter()
@@ -143,7 +149,7 @@ impl<'a> Question<'a> {
                     has_failed: own.claim != Claim::Absent,
                     subjects: own.subjects.len(),
                 }),
-            is_not_planner: opinions.unasked_planner(self.task) != Some(worker.id),
+            is_not_planner: self.task.kind == TaskKind::Plan || opinions.planner != Some(worker.id),
             is_impaired: self.state.health().get(worker.id).is_some(),
             is_not_last_reader: self.last_reader != Some(worker.id),
             is_on_asked_host: asked.any(|asked| asked.info.host == worker.info.host),

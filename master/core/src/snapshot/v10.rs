@@ -324,7 +324,7 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         Added::Secrets(list, workers) => set_secrets(state, &list, workers)?,
         Added::UpgradedAt(at_ms) => state.upgraded_at_ms = at_ms,
         Added::CutOffRunner(id, worker) => {
-            job(state, id)?.active_mut()?.cut_off_runner = Some(worker)
+            job(state, id)?.active_mut()?.cut_off_runner = Some(worker);
         }
         Added::Health(health) => state.health = health.into_owned(),
         Added::Opinions(id, opinions) => {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use vivat_shared::health::{Health, HealthCause, HealthStatus};
 use vivat_shared::ids::{JobId, WorkerId};
+use vivat_shared::resources::Resources;
 
 use super::{State, Worker};
 use crate::limits::{MISSED_AGAIN_AFTER_MS, MISSED_MEMORY_MS, MISSED_PLACES_MAX};
@@ -111,12 +112,19 @@ pub(crate) fn serves(state: &State, holder: WorkerId, job: Option<JobId>) -> boo
         return state.is_registered(holder);
     }
     job.and_then(|job| state.job(job)).is_some_and(|job| {
-        // Only the scheduler knows what workers permit, and which resources they have.
+        // Only the scheduler knows what workers permit.
         let is_chosen = job
             .active()
             .is_some_and(|active| active.cut_off_runner == Some(holder));
-        let can_run =
-            |other: &Worker| !state.health.is_unhealthy(other.id) && state.may_grant_to(other, job);
+        let needs = job
+            .current_step()
+            .map(Resources::from_step)
+            .unwrap_or_default();
+        let can_run = |other: &Worker| {
+            !state.health.is_unhealthy(other.id)
+                && state.may_grant_to(other, job)
+                && Resources::from_labels(&other.info.labels).covers(&needs)
+        };
         is_chosen || !state.workers().any(can_run)
     })
 }

@@ -68,7 +68,7 @@ pub(crate) use keys::indexed_key;
 pub use logs::{LogRow, Logs};
 pub use member_keys::MemberKey;
 pub use notice::{Notice, NoticeStage};
-pub(crate) use opinions::{Claim, Opinion, Opinions, others_to_ask, runs_once};
+pub(crate) use opinions::{Claim, Opinion, Opinions, must_not_repeat, others_to_ask};
 pub use output::DatasetOutput;
 pub use owners::{Lane, Owners, Turn, Usage};
 pub(crate) use owners::{OwnerUsage, turn_of};

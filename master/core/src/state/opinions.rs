@@ -8,7 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::commands::has_side_effects;
+use vivat_shared::details::NoCommandBegun;
+use vivat_shared::files::before_glob;
 use vivat_shared::ids::{TaskId, TaskKind, WorkerId};
+use vivat_shared::run_time::RunReport;
 
 use super::{Job, State, Worker};
 use crate::limits::{DOUBTED_TASKS_MAX, OPINIONS_MAX};
@@ -29,8 +32,8 @@ pub(crate) struct Opinion {
     pub(crate) worker: WorkerId,
     /// The paths or commands that it has missed.
     pub(crate) subjects: Vec<String>,
-    /// The same, for people.
-    pub(crate) saw: String,
+    /// The error that it has got. An absence has none.
+    pub(crate) error: Option<String>,
     pub(crate) claim: Claim,
     /// The cluster's age when it was recorded.
     pub(crate) age_ms: u64,
@@ -39,13 +42,13 @@ pub(crate) struct Opinion {
 /// What a worker says about the subjects of its opinion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Claim {
-    /// They are empty or new. It could go on, but asks for a second look.
+    /// The places are empty or new. The worker could go on, but asks for a second look.
     Absent,
-    /// It has failed, because they are not there.
+    /// The worker has failed, because the paths or commands are not there.
     Missing,
-    /// They are there, but it could not use them.
+    /// The paths are there, but the worker could not use them.
     Unusable,
-    /// They are stores that do not answer it.
+    /// The stores do not answer the worker.
     Unreached,
 }
 
@@ -54,16 +57,12 @@ impl Opinion {
     pub(crate) fn is_contradicted_by(&self, other: &Self) -> bool {
         let overlaps = |own: &String| {
             let mut seen = other.subjects.iter();
-            seen.any(|seen| seen.starts_with(above_glob(own)) || own.starts_with(seen))
+            seen.any(|seen| seen.starts_with(before_glob(own)) || own.starts_with(seen))
         };
         self.claim == Claim::Absent
             && other.claim == Claim::Unusable
             && self.subjects.iter().any(overlaps)
     }
-}
-
-fn above_glob(place: &str) -> &str {
-    place.split(['*', '?', '[']).next().unwrap_or(place)
 }
 
 impl Opinions {
@@ -109,9 +108,10 @@ impl Opinions {
     }
 
     /// Returns the workers that the job avoids: those that were overruled, or may soon be.
-    pub(crate) fn doubted(&self) -> BTreeSet<WorkerId> {
+    /// A worker may occur several times.
+    pub(crate) fn doubted(&self) -> impl Iterator<Item = WorkerId> {
         let open = self.open.values().flatten().map(|opinion| opinion.worker);
-        open.chain(self.overruled.iter().copied()).collect()
+        self.overruled.iter().copied().chain(open)
     }
 
     /// Records an opinion. Returns false if too many tasks have one.
@@ -149,9 +149,10 @@ pub(crate) fn others_to_ask<'s>(
     })
 }
 
-/// Returns true if the user has forbidden a second attempt at the commands of this task.
-pub(crate) fn runs_once(job: &Job, task: TaskId) -> bool {
+/// Returns true if a failed attempt may have begun commands that the user has forbidden to repeat.
+pub(crate) fn must_not_repeat(job: &Job, task: TaskId, failed: &RunReport) -> bool {
     job.spec.attempts_max == 1
+        && failed.details.get::<NoCommandBegun>().is_none()
         && !task.kind.is_control()
         && job
             .current_step()

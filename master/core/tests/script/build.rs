@@ -20,12 +20,13 @@ use vivat_shared::job::{
 use vivat_shared::logs::{AttemptLog, log_block};
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::notify::Notify;
+use vivat_shared::resources::RESOURCES_LABEL;
 use vivat_shared::settings::{COMMAND_NETWORK_LABEL, HOURS_LABEL};
 use vivat_shared::stage::{
     self, Merging, PlanBasis, PlanIdentity, StageInput, StageSpec, StagedPlan,
 };
 use vivat_shared::submission::{Submission, SubmittedStep};
-use vivat_shared::task_settings::{RUNNING_MAX, SECRETS};
+use vivat_shared::task_settings::{NEEDS, RUNNING_MAX, SECRETS};
 use vivat_shared::view::RELEASE_LABEL;
 
 type Options<'a> = BTreeMap<&'a str, &'a str>;
@@ -60,7 +61,8 @@ fn output(options: &Options<'_>) -> OutputLocation {
 
 /// Builds a specification. The options are `reducers`, `priority`, `attempts`, `timeout`, `host`,
 /// `output-host`, `steps`, `policy`, `inputs` (separated by commas), `dataset`, `overwrite`,
-/// `speculation`, `skip`, `program`, `setting`, `running` and `network`. For steps see [`step`].
+/// `speculation`, `skip`, `program`, `setting`, `running`, `needs` and `network`. For steps see
+/// [`step`].
 pub fn spec(options: &Options<'_>) -> JobSpec {
     let steps = number(options, "steps", 1);
     let host = options.get("host");
@@ -126,6 +128,9 @@ fn step(options: &Options<'_>, at: usize) -> StepSpec {
     let secrets = options
         .get("secrets")
         .map(|names| (SECRETS.to_owned(), (*names).to_owned()));
+    let needs = options
+        .get("needs")
+        .map(|amounts| (NEEDS.to_owned(), (*amounts).to_owned()));
     StepSpec {
         input,
         rounds_max: rounds.map_or(1, |rounds| rounds.parse().ok().unwrap()),
@@ -135,6 +140,7 @@ fn step(options: &Options<'_>, at: usize) -> StepSpec {
             .chain(setting)
             .chain(limit)
             .chain(secrets)
+            .chain(needs)
             .collect(),
         ..StepSpec::once(program, reducers)
     }
@@ -230,8 +236,8 @@ pub fn with_description(command: Command, typed_by: Option<&&str>) -> Vec<Comman
 }
 
 /// Builds a worker's report about itself. The options are `slots`, `host`, and the settings
-/// `programs`, `files`, `hours`, `urls`, `network`, `sandbox` and what it lacks, `missing`. It is
-/// of release 0.1.0, unless it has `release=newest`.
+/// `programs`, `files`, `hours`, `urls`, `network`, `resources`, `sandbox` and what it lacks,
+/// `missing`. It is of release 0.1.0, unless it has `release=newest`.
 pub fn info(uid: &str, options: &Options<'_>) -> WorkerInfo {
     let mut info = WorkerInfo {
         uid: uid.to_owned(),
@@ -247,6 +253,7 @@ pub fn info(uid: &str, options: &Options<'_>) -> WorkerInfo {
             ("vivat", RELEASE_LABEL),
             ("urls", NETWORKS_LABEL),
             ("network", COMMAND_NETWORK_LABEL),
+            ("resources", RESOURCES_LABEL),
             ("sandbox", SANDBOX_LABEL),
             ("missing", SANDBOX_MISSING_LABEL),
         ]

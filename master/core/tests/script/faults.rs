@@ -4,14 +4,16 @@
 //! - `judge-health`: applies what the leader would propose
 //! - `rescues`, `terms ATTEMPT`, `reason JOB`, `overruled JOB`: queries
 //!
-//! Reports take `absent=PLACE,...`, `away=certain|maybe`, `answered` and `stalled`.
+//! Reports take `absent=PLACE,...`, `away=certain|maybe`, `answered`, `unbegun` and `stalled`.
 
 use std::fmt::Write;
 
 use vivat_core::State;
 use vivat_core::command::{Command, Event};
 use vivat_core::health::{Checks, Watch};
-use vivat_shared::details::{Absence, GrantTerms, OverruledWorker, StoreAnswered, StoreOutage};
+use vivat_shared::details::{
+    Absence, GrantTerms, NoCommandBegun, OverruledWorker, StoreAnswered, StoreOutage,
+};
 use vivat_shared::health::{Stillness, Wait};
 use vivat_shared::run_time::RunReport;
 use vivat_shared::timeline::KillReason;
@@ -61,6 +63,9 @@ pub(super) fn with_faults(mut run: RunReport, words: &Words<'_>) -> RunReport {
     if words.has("answered") {
         let store = STORE.to_owned();
         run.details.add(&StoreAnswered { store });
+    }
+    if words.has("unbegun") {
+        run.details.add(&NoCommandBegun {});
     }
     if words.has("stalled") {
         run.kill_reason = Some(KillReason::Stalled);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 use vivat_engine::{
-    CancelFlag, EngineError, Executable, LocalFiles, MapReport, MapTask, Progress, ReduceReport,
+    CancelFlag, EngineError, Executable, LocalFiles, MapReport, MapTask, PartReport, Progress,
     ReduceTask, SegmentCompression, SegmentData, SegmentFile, SegmentSource,
 };
 use vivat_mapreduce::{
@@ -197,7 +197,7 @@ impl Bench {
         program: &dyn Executable,
         partition: u32,
         sources: Vec<SegmentSource>,
-    ) -> Result<(Vec<u8>, ReduceReport), EngineError> {
+    ) -> Result<(Vec<u8>, PartReport), EngineError> {
         let mut output = Vec::new();
         let report = self.reduce_to(program, partition, sources, &mut output)?;
         Ok((output, report))
@@ -208,7 +208,7 @@ impl Bench {
         program: &dyn Executable,
         sources: Vec<SegmentSource>,
         output: &mut dyn std::io::Write,
-    ) -> Result<ReduceReport, EngineError> {
+    ) -> Result<PartReport, EngineError> {
         self.reduce_to(program, 0, sources, output)
     }
 
@@ -218,7 +218,7 @@ impl Bench {
         partition: u32,
         sources: Vec<SegmentSource>,
         output: &mut dyn std::io::Write,
-    ) -> Result<ReduceReport, EngineError> {
+    ) -> Result<PartReport, EngineError> {
         program.reduce(&mut ReduceTask {
             partition,
             partitions: self.partitions,

@@ -16,7 +16,7 @@ use vivat_engine::program::entry::{Built, Format, ProgramEntry};
 use vivat_engine::program::parameters::{ParameterSpec, Parameters, flag, text};
 use vivat_engine::{
     CloseReport, CloseTask, EngineError, Executable, FileProgram, FileTask, MapReport, MapTask,
-    PlanTask, ReduceReport, ReduceTask, Results, StageEnd, StageSetting, StageTask, TableFacts,
+    PartReport, PlanTask, ReduceTask, Results, StageEnd, StageSetting, StageTask, TableFacts,
 };
 use vivat_mapreduce::{Attempt, ProgramError};
 use vivat_shared::attempt::InputOrigin;
@@ -356,7 +356,7 @@ impl Executable for Each {
         Err(no_shuffle())
     }
 
-    fn reduce(&self, _: &mut ReduceTask<'_>) -> Result<ReduceReport, EngineError> {
+    fn reduce(&self, _: &mut ReduceTask<'_>) -> Result<PartReport, EngineError> {
         Err(no_shuffle())
     }
 

@@ -15,7 +15,7 @@ use object_store::path::Path;
 use vivat_engine::{InputError, InputOpener, InputReader};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::files::GLOB_CHARACTERS;
+use vivat_shared::files::{GLOB_CHARACTERS, before_glob};
 use vivat_shared::job::InputPattern;
 use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 
@@ -264,8 +264,7 @@ impl<'l> Listing<'l> {
 
     async fn matches(&self) -> Result<Vec<PlannedFile>, FailureCause> {
         let key = &self.location.key;
-        let first = key.find(GLOB_CHARACTERS).unwrap_or(key.len());
-        let directory = &key[..key[..first].rfind('/').map_or(0, |slash| slash + 1)];
+        let directory = &key[..before_glob(key).rfind('/').map_or(0, |slash| slash + 1)];
         let patterns = Pattern::parse(key).map_err(|detail| FailureCause::InvalidInput {
             path: self.display.clone(),
             detail,

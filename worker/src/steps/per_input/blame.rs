@@ -4,9 +4,10 @@
 //! inputs, and the job would commit without them. So such a failure is the attempt's, for as long
 //! as the grant says that masters would ask another worker, or wait for the store.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use vivat_engine::WholeFile;
+use vivat_engine::{EngineError, WholeFile};
 use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::commands::has_side_effects;
@@ -22,55 +23,90 @@ use crate::inputs::listing::{LeftOut, is_input_fault};
 /// a text.
 const NO_COMMAND: &str = "exited with code 127";
 
+/// Returns the terms of the grant. None hold once a command has begun that must not run again.
 fn terms(attempt: &Attempt<'_>) -> GrantTerms {
+    if attempt.spec.attempts_max == 1 && attempt.grant.progress.is_past_recall() {
+        return GrantTerms::default();
+    }
     attempt.grant.details.get().unwrap_or_default()
+}
+
+/// Returns the place as the grant names it, if another worker has missed the same one.
+fn agreed_place<'t>(terms: &'t GrantTerms, cause: &FailureCause) -> Option<&'t String> {
+    let subject = cause.machine_subject()?;
+    let mut known = terms.known_failed.iter().chain(&terms.known_absent);
+    known.find(|place| match place.strip_suffix('…') {
+        Some(beginning) => subject.starts_with(beginning),
+        None => subject == *place,
+    })
 }
 
 /// Fails a plan whose listing has left out a file that another worker may be able to read.
 pub(super) fn check_listing(attempt: &Attempt<'_>, left_out: &LeftOut) -> Result<(), Fault> {
-    let Some(cause) = &left_out.machine_cause else {
-        return Ok(());
-    };
     let terms = terms(attempt);
-    let subject = cause.machine_subject().unwrap_or_default();
-    let is_same = |known: &&String| match known.strip_suffix('…') {
-        Some(beginning) => subject.starts_with(beginning),
-        None => subject == *known,
-    };
-    if let Some(known) = terms.known_failed.iter().find(is_same) {
-        // Two workers agree, so neither is to blame.
-        let place = known.clone();
-        attempt.grant.tell(&Absence { place });
-    } else if terms.asks_others {
-        return Err(cause.clone().into());
+    let mut first_unknown = None;
+    for cause in &left_out.machine_causes {
+        if let Some(place) = agreed_place(&terms, cause) {
+            // Two workers agree, so neither is to blame.
+            let place = place.clone();
+            attempt.grant.tell(&Absence { place });
+        } else {
+            first_unknown.get_or_insert(cause);
+        }
     }
-    Ok(())
+    match first_unknown {
+        Some(cause) if terms.asks_others => Err(cause.clone().into()),
+        Some(_) | None => Ok(()),
+    }
 }
 
-/// Opens the local inputs of a task before its first command runs. If one of them failed later,
-/// the next worker would repeat the commands of the inputs before it.
-pub(super) fn check_local_inputs(
+/// Opens the local inputs of a task before its first command runs. While the job waits for a store,
+/// it also reads from each server. If an input failed later, the next attempt would repeat the
+/// commands of the inputs before it.
+pub(super) fn check_inputs(
     attempt: &Attempt<'_>,
     opener: &Arc<Opener>,
     items: &[Item],
 ) -> Result<(), Fault> {
-    if !terms(attempt).asks_others || !has_side_effects(attempt.spec, attempt.step) {
+    if !has_side_effects(attempt.spec, attempt.step) {
         return Ok(());
     }
-    let files = items.iter().skip(1).map(|item| &item.input.file);
-    for file in files.filter(|file| is_local(file)) {
-        let whole = WholeFile {
+    let terms = terms(attempt);
+    let mut servers = BTreeSet::new();
+    for file in items.iter().map(|item| &item.input.file) {
+        let whole = || WholeFile {
             file: file.clone(),
             opener: opener.clone(),
             result: None,
         };
-        if let Err(error) = whole.open()
-            && error.cause().machine_subject().is_some()
-        {
-            return Err(attempt.engine_fault(error));
+        match file.origin {
+            InputOrigin::FileSystem { .. } if terms.asks_others => {
+                if let Err(error) = whole().open()
+                    && error.cause().machine_subject().is_some()
+                    && agreed_place(&terms, &error.cause()).is_none()
+                {
+                    return Err(attempt.engine_fault(error));
+                }
+            }
+            InputOrigin::Remote { .. } if terms.is_store_away && file.bytes > 0 => {
+                // The third part of `s3://lake/a` is its bucket, or its server.
+                if servers.insert(file.path.split('/').nth(2))
+                    && let Err(error) = read_first_byte(&whole())
+                    && attempt.grant.requests.outage().is_some()
+                {
+                    return Err(attempt.engine_fault(error));
+                }
+            }
+            InputOrigin::FileSystem { .. }
+            | InputOrigin::Remote { .. }
+            | InputOrigin::Dataset { .. } => {}
         }
     }
     Ok(())
+}
+
+fn read_first_byte(file: &WholeFile) -> Result<Vec<u8>, EngineError> {
+    file.read(file.open()?.as_mut(), 0..1)
 }
 
 /// Returns the cause with which the attempt fails, if an input may not be to blame for this one.
@@ -95,11 +131,20 @@ pub(super) fn cause_of_attempt(
         return None;
     }
     let has_successes = attempt.grant.progress.counts().inputs_succeeded > 0;
-    if let FailureCause::Program { detail } = cause {
+    let doubtful = if let FailureCause::Program { detail } = cause {
         // A command that has worked for other inputs is there.
-        return missing_command(attempt.step, detail).filter(|_| !has_successes);
-    }
-    may_differ_elsewhere(cause, is_local(file), has_successes).then(|| cause.clone())
+        if has_successes {
+            return None;
+        }
+        missing_command(attempt.step, detail)?
+    } else if may_differ_elsewhere(cause, is_local(file), has_successes) {
+        cause.clone()
+    } else {
+        return None;
+    };
+    agreed_place(&terms, &doubtful)
+        .is_none()
+        .then_some(doubtful)
 }
 
 /// Returns true if another worker might read the input.

@@ -6,7 +6,7 @@
 use std::io::{self, Write};
 
 use vivat_client::data::encode_result;
-use vivat_engine::{EngineError, InputOpener, TakeBytes, read_stored};
+use vivat_engine::{EngineError, InputOpener, PartReport, TakeBytes, read_stored};
 use vivat_files::output::{Layout, Manifest, PartWriter};
 use vivat_files::results::{Journal, Source};
 use vivat_shared::attempt::{Counters, InputFile, InputOrigin};
@@ -21,7 +21,7 @@ use crate::attempt::opener::Opener;
 use crate::attempt::{Attempt, Fault};
 use crate::outputs::dataset::replaces_dataset_files;
 use crate::outputs::output_owner;
-use crate::outputs::part::{PartReport, StagedPart};
+use crate::outputs::part::StagedPart;
 use crate::steps::stages::{stage_fault, task_fault};
 
 /// Each task reads all journals, so more would not be faster.

@@ -1,6 +1,6 @@
 //! Runs one task of a step per input, in whichever of its stages.
 
-use vivat_engine::SURVEY_MARK;
+use vivat_engine::{PartReport, SURVEY_MARK};
 use vivat_shared::attempt::Outcome;
 use vivat_shared::stage::StageWork;
 
@@ -10,7 +10,7 @@ use super::task::run_inputs;
 use crate::attempt::broadcast::round_inputs;
 use crate::attempt::programs::BuiltProgram;
 use crate::attempt::{Attempt, Fault};
-use crate::outputs::part::{PartReport, StagedPart};
+use crate::outputs::part::StagedPart;
 use crate::steps::stages::run_stage_task;
 use crate::steps::task::write_part;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use lz4_flex::decompress_size_prepended;
-use vivat_engine::{EngineError, FileTask, InputOpener, StageSetting, WholeFile, disk};
+use vivat_engine::{EngineError, FileTask, InputOpener, PartReport, StageSetting, WholeFile, disk};
 use vivat_failpoint::point;
 use vivat_files::output::{PartWriter, PendingFiles};
 use vivat_files::results::Journal;
@@ -17,7 +17,7 @@ use vivat_shared::failed_inputs::{FailedInput, FailedInputs};
 use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
 use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
 
-use super::blame::{cause_of_attempt, check_local_inputs};
+use super::blame::{cause_of_attempt, check_inputs};
 use super::dataset::append_journal;
 use super::writer::Writer;
 use super::{Item, Plan, describe, invalid_item_list, keeps_records};
@@ -27,7 +27,7 @@ use crate::attempt::programs::BuiltProgram;
 use crate::attempt::{Attempt, CAUSE_BYTES_MAX, Fault, clip};
 use crate::inputs::listing::is_input_fault;
 use crate::inputs::splits::announced_range;
-use crate::outputs::part::{PartReport, StagedPart};
+use crate::outputs::part::StagedPart;
 use crate::outputs::place::open_output;
 use crate::steps::stages::{stage_setting, task_fault};
 
@@ -94,7 +94,7 @@ pub(super) fn run_inputs(
     let items = unpack(task.plan.tasks.get(number).copied().unwrap_or_default())?;
     let items = Item::decode_all(&items).map_err(invalid_item_list)?;
     attempt.grant.input.set(&describe(&items));
-    check_local_inputs(attempt, &task.opener, &items)?;
+    check_inputs(attempt, &task.opener, &items)?;
 
     match task.run(&items, writer) {
         Ok(report) => {

@@ -8,8 +8,8 @@ use std::thread;
 use parking_lot::Mutex;
 use vivat_engine::program::parameters::{flag, integer, text};
 use vivat_engine::{
-    CloseReport, CloseTask, EngineError, Executable, MapReport, MapTask, PlanReport, PlanTask,
-    ReduceReport, ReduceTask, SURVEY_MARK, StageEnd, StageTask, StagedProgram, WholeInput,
+    CloseReport, CloseTask, EngineError, Executable, MapReport, MapTask, PartReport, PlanReport,
+    PlanTask, ReduceTask, SURVEY_MARK, StageEnd, StageTask, StagedProgram, WholeInput,
 };
 use vivat_programs::tables::question::Question;
 use vivat_programs::{
@@ -487,7 +487,7 @@ impl StagedProgram for Sql {
         } else {
             sums.insert(counters::SHUFFLE_BYTES.to_owned(), part.bytes);
         }
-        Ok(StageEnd::Done(ReduceReport {
+        Ok(StageEnd::Done(PartReport {
             output: part,
             counters: sums,
             details: observed.details,
@@ -500,7 +500,7 @@ impl Executable for Sql {
         Err(failed("a query has no maps".to_owned()))
     }
 
-    fn reduce(&self, _: &mut ReduceTask<'_>) -> Result<ReduceReport, EngineError> {
+    fn reduce(&self, _: &mut ReduceTask<'_>) -> Result<PartReport, EngineError> {
         Err(failed("a query reads its inputs, not segments".to_owned()))
     }
 

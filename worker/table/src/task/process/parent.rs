@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rustix::process::Signal;
 use vivat_engine::activity::{self, Actor};
 use vivat_engine::{
-    EngineError, InputError, PlanReport, PlanTask, Progress, ReduceReport, StageEnd, StageSetting,
+    EngineError, InputError, PartReport, PlanReport, PlanTask, Progress, StageEnd, StageSetting,
     StageTask, StagedProgram, cpu, of_input,
 };
 use vivat_shared::threads;
@@ -253,7 +253,7 @@ impl StagedProgram for Isolated {
                 output
                     .flush()
                     .map_err(|source| EngineError::Output { source })?;
-                Ok(StageEnd::Done(ReduceReport {
+                Ok(StageEnd::Done(PartReport {
                     output: part,
                     counters,
                     details,

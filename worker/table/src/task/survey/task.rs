@@ -8,7 +8,7 @@ use std::thread;
 
 use serde::{Deserialize, Serialize};
 use vivat_engine::{
-    EngineError, ReduceReport, ResultKind, SURVEY_MARK, StageEnd, StageTask, WholeFile,
+    EngineError, PartReport, ResultKind, SURVEY_MARK, StageEnd, StageTask, WholeFile,
 };
 use vivat_shared::attempt::counters::REDUCE_INPUT_RECORDS;
 use vivat_shared::attempt::{InputFile, PartOutput};
@@ -193,7 +193,7 @@ pub(in crate::task) fn run(
         .write_all(&part)
         .and_then(|()| output.flush())
         .map_err(|source| EngineError::Output { source })?;
-    Ok(StageEnd::Done(ReduceReport {
+    Ok(StageEnd::Done(PartReport {
         output: PartOutput {
             records: 1,
             bytes: part.len() as u64,
