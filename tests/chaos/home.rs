@@ -43,7 +43,7 @@ const IDENTITY: &str = "admin.pem";
 
 /// The input of the large jobs.
 pub const WORDS: &str = "words";
-const WORDS_BYTES: usize = 6 * 1024 * 1024;
+pub const WORDS_BYTES: usize = 6 * 1024 * 1024;
 /// The input of the small jobs.
 pub const FEW_WORDS: &str = "few-words";
 const FEW_WORDS_BYTES: usize = 2048;
@@ -215,8 +215,8 @@ impl Home {
     }
 
     /// Uploads the input of the jobs.
-    pub fn put_inputs(&self) {
-        for (name, bytes) in [(WORDS, WORDS_BYTES), (FEW_WORDS, FEW_WORDS_BYTES)] {
+    pub fn put_inputs(&self, words_bytes: usize) {
+        for (name, bytes) in [(WORDS, words_bytes), (FEW_WORDS, FEW_WORDS_BYTES)] {
             let text = words::generate(bytes, 7);
             fs::write(self.path(name), text).expect("a file can be written");
             self.insist(&["data", "put", name, name]);

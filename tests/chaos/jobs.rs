@@ -115,6 +115,9 @@ pub fn run(home: &Home, kind: Kind, key: String) -> Accepted {
     let id = submit(home, kind, &key);
     let began = Instant::now();
     let ended = loop {
+        // A new process for each look would take most of the processor from ten such jobs. The
+        // exit code does not matter, because the job's state follows.
+        home.vivat(&["job", "wait", &id, "--quiet"]);
         let job = JobView(parse(&home.insist(&["job", "show", &id, "-o", "json"])));
         if job.is_final() {
             break job;

@@ -108,11 +108,15 @@ impl Drop for Told<'_> {
 fn run(options: &Options, mut place: impl Place) {
     let home = Home::new(&place, options.health_speed());
     home.await_steady(WORKERS);
-    home.put_inputs();
+    home.put_inputs(
+        options
+            .mixed
+            .map_or(home::WORDS_BYTES, |_| mixed::WORDS_BYTES),
+    );
     random_keys::put(&home);
     team::write_files(&home);
     if let Some(jobs) = options.mixed {
-        return mixed::run(&mut place, &home, jobs, Dice::new(options.seed));
+        return mixed::run(&mut place, &home, options, jobs);
     }
     let mut stalls = Stalls::start(&home);
     let mut deck = Deck::new(Dice::new(options.seed), options.only, &options.partial);

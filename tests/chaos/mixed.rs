@@ -13,11 +13,14 @@ use crate::faults::Fault;
 use crate::home::Home;
 use crate::jobs::Kind;
 use crate::lanes::{Lane, Timing, Work};
+use crate::options::Options;
 use crate::partial::Partial;
 use crate::place::Place;
 use crate::team::Typed;
 
 const LANES: usize = 10;
+/// With the usual input, most lanes would be in a word count at any time.
+pub const WORDS_BYTES: usize = 512 * 1024;
 /// The run without faults has so many jobs of each kind, on average.
 const CALM_JOBS_PER_KIND: usize = 5;
 /// Each fault lasts at least this long, divided by the speed of health.
@@ -35,7 +38,8 @@ struct Struck {
 }
 
 /// Causes faults until each has occurred, and at least `jobs_min` jobs have ended under them.
-pub fn run(place: &mut impl Place, home: &Home, jobs_min: u32, mut dice: Dice) {
+pub fn run(place: &mut impl Place, home: &Home, options: &Options, jobs_min: u32) {
+    let mut dice = Dice::new(options.seed);
     let is_tested = crate::former_binary().is_none();
     assert!(
         is_tested,
@@ -43,7 +47,7 @@ pub fn run(place: &mut impl Place, home: &Home, jobs_min: u32, mut dice: Dice) {
     );
     let began = Instant::now();
     let work = all_work(place, home);
-    let faults = possible_faults(place);
+    let faults = possible_faults(place, &options.partial);
     let jobs = || home.tally.jobs.load(Ordering::SeqCst);
     let check = |lanes: &[Lane]| {
         let has_failed = lanes.iter().any(Lane::has_failed);
@@ -51,20 +55,28 @@ pub fn run(place: &mut impl Place, home: &Home, jobs_min: u32, mut dice: Dice) {
         assert!(began.elapsed() < RUN_MAX, "not done after {RUN_MAX:?}");
     };
 
-    let lanes = start_lanes(home, &work);
-    while (jobs() as usize) < CALM_JOBS_PER_KIND * work.len() {
+    let lanes = start_lanes(home, &work, LANES);
+    let calm_jobs = (CALM_JOBS_PER_KIND * work.len()).min(jobs_min as usize);
+    while (jobs() as usize) < calm_jobs {
         check(&lanes);
         thread::sleep(LOOK_INTERVAL);
     }
     let calm = finish(lanes);
 
-    let (lanes, wanted) = (start_lanes(home, &work), jobs() + jobs_min);
+    let (lanes, wanted) = (start_lanes(home, &work, LANES - 1), jobs() + jobs_min);
+    let mut troubled = Vec::new();
     let mut struck = Vec::new();
     while struck.len() < faults.len() || jobs() < wanted {
         // There is one bad worker at a time.
         home.await_trusted();
         let (fault, worker) = (faults[struck.len() % faults.len()], struck.len() % WORKERS);
-        println!("{:>5} s  {fault}", began.elapsed().as_secs());
+        println!(
+            "{:>5} s  {:>4} jobs  {fault}",
+            began.elapsed().as_secs(),
+            jobs()
+        );
+        // No worker can be named for a fault that no job meets.
+        let victims = Lane::start(home, vec![fault.victim()]);
         let (epochs, from) = (home.epochs(), Instant::now());
         let named_after = fault.cause(place, home, worker, &mut dice, HOLD / home.health_speed);
         assert_eq!(home.epochs(), epochs, "{fault}: workers were declared lost");
@@ -73,9 +85,10 @@ pub fn run(place: &mut impl Place, home: &Home, jobs_min: u32, mut dice: Dice) {
             during: from..Instant::now(),
             named_after,
         });
+        troubled.extend(victims.finish());
         check(&lanes);
     }
-    let troubled = finish(lanes);
+    troubled.extend(finish(lanes));
     home.assert_tidy();
     home.assert_whole();
 
@@ -104,10 +117,14 @@ fn all_work(place: &impl Place, home: &Home) -> Vec<Work> {
         .collect()
 }
 
-fn possible_faults(place: &impl Place) -> Vec<Partial> {
+/// Returns those of the wanted faults that the machine allows. If none is named, all are wanted.
+fn possible_faults(place: &impl Place, wanted: &[Fault]) -> Vec<Partial> {
     let mut possible = Vec::new();
     for partial in Partial::ALL {
         let fault = Fault::Partial(partial);
+        if !wanted.is_empty() && !wanted.contains(&fault) {
+            continue;
+        }
         match fault.lacks().or_else(|| place.cannot(fault)) {
             Some(reason) => vivat_testkit::skip(format!("{fault}: {reason}")),
             None => possible.push(partial),
@@ -118,13 +135,13 @@ fn possible_faults(place: &impl Place) -> Vec<Partial> {
 }
 
 /// Each lane begins with another kind of job.
-fn start_lanes(home: &Home, work: &[Work]) -> Vec<Lane> {
+fn start_lanes(home: &Home, work: &[Work], count: usize) -> Vec<Lane> {
     let start = |number| {
         let mut circle = work.to_vec();
         circle.rotate_left(number % work.len());
         Lane::start(home, circle)
     };
-    (0..LANES).map(start).collect()
+    (0..count).map(start).collect()
 }
 
 fn finish(lanes: Vec<Lane>) -> Vec<Timing> {

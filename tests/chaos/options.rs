@@ -167,7 +167,7 @@ impl fmt::Display for Options {
             On::Processes => "processes",
         };
         if let Some(jobs) = self.mixed {
-            return write!(f, "--mixed {jobs} --on {on} --seed {}", self.seed);
+            write!(f, "--mixed {jobs} ")?;
         }
         write!(f, "--on {on} --seed {}", self.seed)?;
         if !self.partial.is_empty() {
@@ -176,6 +176,9 @@ impl fmt::Display for Options {
         }
         if let Some(only) = self.only {
             write!(f, " --only {only}")?;
+        }
+        if self.mixed.is_some() {
+            return Ok(());
         }
         match (self.times, self.jobs) {
             (Some(times), _) => write!(f, " --times {times}"),

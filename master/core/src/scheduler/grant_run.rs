@@ -84,7 +84,7 @@ impl<'a> GrantRun<'a> {
 
     /// Lets the jobs of a lane take turns until nothing more can be placed.
     pub(super) fn fill(&mut self, lane: Lane) {
-        let mut turns = Turns::new(&self.state.owners, lane, &self.liveness.last_turns);
+        let mut turns = Turns::new(self.state, lane, &self.liveness.last_turns);
         let mut inputs = BTreeMap::new();
         while self.has_room(lane) {
             let had_turn =

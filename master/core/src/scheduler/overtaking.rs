@@ -10,7 +10,8 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch};
 
 use super::permission::suits;
-use crate::state::{Job, Lane, OwnerUsage, State, Turn, Worker};
+use super::turns::{OwnerTurns, early_reduces};
+use crate::state::{Job, Lane, State, Turn, Worker};
 
 /// An owner's first job that is waiting for a slot.
 struct Claim<'a> {
@@ -31,10 +32,11 @@ pub fn overtaken(
     if claims.is_empty() {
         return Vec::new();
     }
+    let granted = |owner| OwnerTurns::new(state, owner, Lane::Work).running;
     let mut running: BTreeMap<&Option<Name>, u32> = BTreeMap::new();
     for claim in &claims {
         let owner = &claim.job.owner;
-        running.insert(owner, state.owners.usage(owner).running);
+        running.insert(owner, granted(owner));
     }
     let mut orders = Vec::new();
     for (holding, attempts) in not_started {
@@ -52,7 +54,7 @@ pub fn overtaken(
             };
             let own = *running
                 .entry(&holder.owner)
-                .or_insert_with(|| state.owners.usage(&holder.owner).running);
+                .or_insert_with(|| granted(&holder.owner));
             let first = claims
                 .iter_mut()
                 .filter(|claim| claim.idle > 0 && claim.may_run_on(worker))
@@ -82,14 +84,12 @@ fn claims(state: &State) -> Vec<Claim<'_>> {
     if jobs < 2 {
         return Vec::new();
     }
-    let first = |part: &OwnerUsage| {
-        part.turns
-            .iter()
-            .filter(|turn| turn.lane == Lane::Work)
-            .filter_map(|turn| Claim::new(state.job(turn.job)?, *turn))
+    let first = |(owner, _)| {
+        OwnerTurns::new(state, owner, Lane::Work)
+            .filter_map(|turn| Claim::new(state.job(turn.job)?, turn))
             .find(|claim| claim.idle > 0)
     };
-    state.owners.parts().filter_map(first).collect()
+    state.owners.all().filter_map(first).collect()
 }
 
 impl<'a> Claim<'a> {
@@ -129,7 +129,7 @@ impl<'a> Claim<'a> {
             return running + 1 < own;
         }
         let held = holder.active().map(|active| active.running);
-        held.is_some_and(|held| self.turn.running + 1 < held)
+        held.is_some_and(|held| self.turn.running + 1 + early_reduces(holder) < held)
     }
 }
 

@@ -98,7 +98,7 @@ pub fn fill_spare_slots(
     last_turns: &LastTurns,
     age_ms: u64,
 ) -> Vec<Grant> {
-    let mut turns = Turns::new(&state.owners, Lane::Work, last_turns);
+    let mut turns = Turns::new(state, Lane::Work, last_turns);
     let (mut grants, mut searches) = (Vec::<Grant>::new(), 0);
     while !free.is_empty() && searches < SEARCHES_MAX {
         let had_turn = turns.give(|id| {

@@ -1,46 +1,91 @@
 //! Decides which job gets the next task. The owner with the most urgent job comes first, then the
 //! one with the fewest granted attempts, then the one that has waited longest for a grant, then the
 //! one with the oldest job.
+//!
+//! Reduces that wait for maps do not count as granted, because they take no slot. Otherwise a job
+//! would lose every turn to a stream of small jobs, and its reduces would wait for ever.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::iter::{Copied, Peekable};
+use std::iter::Peekable;
 
+use vivat_shared::identity::Name;
 use vivat_shared::ids::JobId;
 
 use super::LastTurns;
-use crate::state::{Lane, Owners, Turn};
+use crate::state::{Job, Lane, State, Turn};
 
-/// The jobs of one owner that have tasks to place. A job leaves when nothing can be placed for it.
-struct Waiting<'a> {
-    running: u32,
-    last_turn: u64,
-    new: Peekable<Copied<std::collections::btree_set::Range<'a, Turn>>>,
-    /// Jobs that got a task in this run.
-    again: BTreeSet<Turn>,
+/// Returns how many reduces of a job are granted while its maps are not done.
+pub(super) fn early_reduces(job: &Job) -> u32 {
+    match job.active().map(|active| active.round()) {
+        Some(round) if !round.maps.all_completed() => round.reduces.counts().running,
+        Some(_) | None => 0,
+    }
 }
 
-impl Waiting<'_> {
-    fn next(&mut self, lane: Lane) -> Option<Turn> {
-        let new = self.new.peek().copied().filter(|turn| turn.lane == lane);
-        let again = self.again.first().copied();
-        match (new, again) {
-            (Some(new), Some(again)) => Some(new.min(again)),
-            (new, again) => new.or(again),
+/// The jobs of one owner that have tasks to place in a lane, in their order.
+pub(super) struct OwnerTurns<'a> {
+    /// The owner's granted attempts.
+    pub(super) running: u32,
+    /// The turns that are as the state has them. Most of a long queue is never looked at.
+    unchanged: Peekable<Box<dyn Iterator<Item = Turn> + 'a>>,
+    /// Those of jobs that have early reduces, or got a task in this run.
+    changed: BTreeSet<Turn>,
+}
+
+impl<'a> OwnerTurns<'a> {
+    pub(super) fn new(state: &'a State, owner: &Option<Name>, lane: Lane) -> Self {
+        let early = |turn: &Turn| match turn.running {
+            0 => 0,
+            _ => state.job(turn.job).map_or(0, early_reduces),
+        };
+        let mut running = state.owners.usage(owner).running;
+        let mut changed = BTreeSet::new();
+        let turns = state.owners.turns_in(owner, lane);
+        for turn in turns.clone() {
+            if let count @ 1.. = early(&turn) {
+                running = running.saturating_sub(count);
+                changed.insert(Turn {
+                    running: turn.running.saturating_sub(count),
+                    ..turn
+                });
+            }
+        }
+        let unchanged: Box<dyn Iterator<Item = Turn>> =
+            Box::new(turns.filter(move |turn| early(turn) == 0));
+        Self {
+            running,
+            unchanged: unchanged.peekable(),
+            changed,
         }
     }
 
-    fn take(&mut self, turn: Turn) {
-        if self.again.remove(&turn) {
-            return;
-        }
-        self.new.next();
+    fn peek(&mut self) -> Option<Turn> {
+        let firsts = [self.unchanged.peek(), self.changed.first()];
+        firsts.into_iter().flatten().min().copied()
     }
+}
+
+impl Iterator for OwnerTurns<'_> {
+    type Item = Turn;
+
+    fn next(&mut self) -> Option<Turn> {
+        let turn = self.peek()?;
+        if !self.changed.remove(&turn) {
+            self.unchanged.next();
+        }
+        Some(turn)
+    }
+}
+
+/// One owner in a run. A job leaves its turns when nothing can be placed for it.
+struct Waiting<'a> {
+    turns: OwnerTurns<'a>,
+    last_turn: u64,
 }
 
 /// The turns of a lane, in order.
 pub(super) struct Turns<'a> {
-    lane: Lane,
     owners: Vec<Waiting<'a>>,
     /// The next turn of each owner, with the owner's index in `owners`.
     order: BTreeSet<(Reverse<u8>, u32, u64, Turn, usize)>,
@@ -49,21 +94,12 @@ pub(super) struct Turns<'a> {
 }
 
 impl<'a> Turns<'a> {
-    pub(super) fn new(owners: &'a Owners, lane: Lane, last_turns: &LastTurns) -> Self {
-        let first = Turn {
-            lane,
-            urgency: Reverse(u8::MAX),
-            running: 0,
-            job: JobId(0),
-        };
-        let waiting = owners.all().map(|(owner, part)| Waiting {
-            running: part.usage.running,
+    pub(super) fn new(state: &'a State, lane: Lane, last_turns: &LastTurns) -> Self {
+        let waiting = state.owners.all().map(|(owner, _)| Waiting {
+            turns: OwnerTurns::new(state, owner, lane),
             last_turn: last_turns.get(owner),
-            new: part.turns.range(first..).copied().peekable(),
-            again: BTreeSet::new(),
         });
         let mut turns = Self {
-            lane,
             owners: waiting.collect(),
             order: BTreeSet::new(),
             count: last_turns.count(),
@@ -74,11 +110,11 @@ impl<'a> Turns<'a> {
 
     fn queue(&mut self, owner: usize) {
         if let Some(waiting) = self.owners.get_mut(owner)
-            && let Some(turn) = waiting.next(self.lane)
+            && let Some(turn) = waiting.turns.peek()
         {
             let place = (
                 turn.urgency,
-                waiting.running,
+                waiting.turns.running,
                 waiting.last_turn,
                 turn,
                 owner,
@@ -94,13 +130,13 @@ impl<'a> Turns<'a> {
             return false;
         };
         if let Some(waiting) = self.owners.get_mut(owner) {
-            waiting.take(turn);
+            waiting.turns.next();
             if place(turn.job) {
-                waiting.running += 1;
+                waiting.turns.running += 1;
                 self.count += 1;
                 waiting.last_turn = self.count;
                 let running = turn.running + 1;
-                waiting.again.insert(Turn { running, ..turn });
+                waiting.turns.changed.insert(Turn { running, ..turn });
             }
         }
         self.queue(owner);

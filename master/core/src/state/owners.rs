@@ -107,6 +107,23 @@ impl Owners {
         self.0.get(owner).into_iter().flat_map(|it| &it.turns)
     }
 
+    /// Returns those in one lane.
+    pub(crate) fn turns_in<'a>(
+        &'a self,
+        owner: &Option<Name>,
+        lane: Lane,
+    ) -> impl Iterator<Item = Turn> + Clone + use<'a> {
+        let first = Turn {
+            lane,
+            urgency: Reverse(u8::MAX),
+            running: 0,
+            job: JobId(0),
+        };
+        let part = self.0.get(owner).into_iter();
+        part.flat_map(move |part| part.turns.range(first..).copied())
+            .take_while(move |turn| turn.lane == lane)
+    }
+
     pub(crate) fn all(&self) -> impl Iterator<Item = (&Option<Name>, &OwnerUsage)> {
         self.0.iter()
     }
