@@ -43,12 +43,31 @@ const IDENTITY: &str = "admin.pem";
 
 /// The input of the large jobs.
 pub const WORDS: &str = "words";
-pub const WORDS_BYTES: usize = 6 * 1024 * 1024;
 /// The input of the small jobs.
 pub const FEW_WORDS: &str = "few-words";
 const FEW_WORDS_BYTES: usize = 2048;
 /// Number of reduce tasks in every large job.
 pub const REDUCERS: &str = "3";
+
+/// The sizes of the largest jobs.
+#[derive(Clone, Copy)]
+pub struct Sizes {
+    words_bytes: usize,
+    pub python_items: u64,
+}
+
+impl Sizes {
+    /// Faults then hit most jobs halfway.
+    pub const USUAL: Self = Self {
+        words_bytes: 6 * 1024 * 1024,
+        python_items: 200,
+    };
+    /// For ten jobs at a time. Otherwise most of them would be of these two kinds.
+    pub const SMALL: Self = Self {
+        words_bytes: 512 * 1024,
+        python_items: 4,
+    };
+}
 
 /// The clients' directory, addresses and identity.
 #[derive(Clone)]
@@ -65,6 +84,7 @@ pub struct Home {
     pub lane: String,
     /// By how much masters and workers shorten the times of health.
     pub health_speed: u32,
+    pub sizes: Sizes,
     pub tally: Arc<Tally>,
     oracle: Arc<OnceLock<Vec<u8>>>,
 }
@@ -115,7 +135,7 @@ impl Drop for RunningJob<'_> {
 
 impl Home {
     /// Creates a directory for clients that act as the cluster's administrator.
-    pub fn new(place: &impl Place, health_speed: u32) -> Self {
+    pub fn new(place: &impl Place, health_speed: u32, sizes: Sizes) -> Self {
         let admin = place.admin();
         let dir = tempfile::tempdir().expect("a temporary directory can be made");
         let text = admin.current().to_pem();
@@ -132,6 +152,7 @@ impl Home {
             store_port: place.store_port(),
             lane: "main".to_owned(),
             health_speed,
+            sizes,
             tally: Arc::default(),
             oracle: Arc::default(),
         }
@@ -215,8 +236,11 @@ impl Home {
     }
 
     /// Uploads the input of the jobs.
-    pub fn put_inputs(&self, words_bytes: usize) {
-        for (name, bytes) in [(WORDS, words_bytes), (FEW_WORDS, FEW_WORDS_BYTES)] {
+    pub fn put_inputs(&self) {
+        for (name, bytes) in [
+            (WORDS, self.sizes.words_bytes),
+            (FEW_WORDS, FEW_WORDS_BYTES),
+        ] {
             let text = words::generate(bytes, 7);
             fs::write(self.path(name), text).expect("a file can be written");
             self.insist(&["data", "put", name, name]);

@@ -62,7 +62,7 @@ use vivat_testkit::dice::Dice;
 
 use clients::Clients;
 use faults::{Deck, Fault, Round};
-use home::Home;
+use home::{Home, Sizes};
 use jobs::Jobs;
 use options::{On, Options};
 use partial::Partial;
@@ -106,13 +106,14 @@ impl Drop for Told<'_> {
 }
 
 fn run(options: &Options, mut place: impl Place) {
-    let home = Home::new(&place, options.health_speed());
+    let sizes = if options.mixed.is_some() {
+        Sizes::SMALL
+    } else {
+        Sizes::USUAL
+    };
+    let home = Home::new(&place, options.health_speed(), sizes);
     home.await_steady(WORKERS);
-    home.put_inputs(
-        options
-            .mixed
-            .map_or(home::WORDS_BYTES, |_| mixed::WORDS_BYTES),
-    );
+    home.put_inputs();
     random_keys::put(&home);
     team::write_files(&home);
     if let Some(jobs) = options.mixed {

@@ -19,8 +19,6 @@ use crate::place::Place;
 use crate::team::Typed;
 
 const LANES: usize = 10;
-/// With the usual input, most lanes would be in a word count at any time.
-pub const WORDS_BYTES: usize = 512 * 1024;
 /// The run without faults has so many jobs of each kind, on average.
 const CALM_JOBS_PER_KIND: usize = 5;
 /// Each fault lasts at least this long, divided by the speed of health.
@@ -120,11 +118,11 @@ fn all_work(place: &impl Place, home: &Home) -> Vec<Work> {
 /// Returns those of the wanted faults that the machine allows. If none is named, all are wanted.
 fn possible_faults(place: &impl Place, wanted: &[Fault]) -> Vec<Partial> {
     let mut possible = Vec::new();
-    for partial in Partial::ALL {
-        let fault = Fault::Partial(partial);
-        if !wanted.is_empty() && !wanted.contains(&fault) {
-            continue;
-        }
+    let all = Partial::ALL.map(Fault::Partial);
+    for &fault in if wanted.is_empty() { &all } else { wanted } {
+        let Fault::Partial(partial) = fault else {
+            panic!("{fault} is no partial fault");
+        };
         match fault.lacks().or_else(|| place.cannot(fault)) {
             Some(reason) => vivat_testkit::skip(format!("{fault}: {reason}")),
             None => possible.push(partial),

@@ -15,9 +15,9 @@ const ROWS_PER_FILE: u64 = 3_000;
 const SHOPS: u64 = 7;
 /// Clients and workers both have this Python.
 const PYTHON: &str = "/usr/bin/python3";
-const FLOW: &str = "import vivat
+const FLOW: &str = "import sys, vivat
 cluster = vivat.connect()
-print(sum(cluster.items(range(200)).map(lambda n: n * n).collect()))";
+print(sum(cluster.items(range(int(sys.argv[1]))).map(lambda n: n * n).collect()))";
 
 /// The folder that has cloudpickle, unless Python jobs are skipped.
 static PACKAGES: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
@@ -92,7 +92,9 @@ impl Typed {
                 fs::remove_dir_all(home.path(&copies)).expect("the test owns it");
             }
             Self::Python => {
-                let squares: u64 = (0..200).map(|number| number * number).sum();
+                let squares: u64 = (0..home.sizes.python_items)
+                    .map(|number| number * number)
+                    .sum();
                 assert_eq!(
                     printed(self, &home.run_once(python(home))),
                     format!("{squares}\n")
@@ -137,7 +139,7 @@ fn python(home: &Home) -> Command {
     );
     let mut command = command_of(Path::new(PYTHON), &home.path(""));
     command
-        .args(["-c", FLOW])
+        .args(["-c", FLOW, &home.sizes.python_items.to_string()])
         .env("PYTHONPATH", path)
         .env("PYTHONPYCACHEPREFIX", home.path("compiled"))
         .env("VIVAT_BINARY", env!("CARGO_BIN_EXE_vivat"));

@@ -135,7 +135,14 @@ impl<'a> Claim<'a> {
 
 /// Returns true if an attempt loses no work when its worker hands it back: a map, or a reduce that
 /// only waits for its slot.
+///
+/// A backup stays. The stalled attempt beside it counts against the job, so it would lose its place
+/// again and again.
 fn gives_back(job: &Job, attempt: &AttemptId) -> bool {
+    let table = job.active().and_then(|active| active.table(attempt.task));
+    if table.is_some_and(|table| table.live(attempt.task.index).len() > 1) {
+        return false;
+    }
     match attempt.task.kind {
         TaskKind::Map => true,
         TaskKind::Reduce => {
