@@ -199,8 +199,8 @@ impl Home {
         let is_lossy = self.tally.lossy_commands.load(Ordering::SeqCst) > 0;
         let access = self.team.current();
         command
-            .env("VIVAT_CLUSTER", access.addresses)
-            .env("VIVAT_IDENTITY", access.identity)
+            .env("VIVAT_CLUSTER", &access.addresses)
+            .env("VIVAT_IDENTITY", &access.identity)
             .env(LOST_REPLIES, if is_lossy { "100" } else { "0" });
         let mut command = assert_cmd::Command::from_std(command);
         let output = command

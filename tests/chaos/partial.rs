@@ -152,11 +152,12 @@ impl Partial {
         named_after
     }
 
-    /// Causes a fault of the team's access, until a command that began with it has ended.
+    /// Causes a fault of the team's access, until the commands that began with it have ended.
     fn cause_for_team(self, place: &mut impl Place, home: &Home, seat: usize) {
         let access = if self == Self::ExpireClient {
             OtherAccess::with_identity(home, &place.expired_admin())
         } else {
+            place.allow_advertised(true);
             OtherAccess::with_one_address(home, seat, &place.admin().current())
         };
         let has_struck = || Some(access.has_struck());
@@ -168,7 +169,8 @@ impl Partial {
             place.start(Node::Master(seat));
             home.await_steady(WORKERS);
         }
-        home.await_running_jobs();
+        access.finish();
+        place.allow_advertised(false);
     }
 
     /// Returns the first worker from `wanted` on that is not blamed for such a fault already.

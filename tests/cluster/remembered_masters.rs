@@ -55,6 +55,9 @@ fn member_and_worker_that_joined_by_one_address_outlive_that_master() {
     let mut worker = start_worker(&cluster, &format!(" --join {party}"));
     assert_success(&as_member(home.path(), &format!("cluster join {party}")));
 
+    let token = cluster.run(&words("cluster token create --role worker"));
+    fs::write(cluster.path("token"), token).expect("the test owns it");
+
     worker.kill();
     cluster.kill_master(0);
     cluster.await_status("another leader", |status| {
@@ -68,6 +71,14 @@ fn member_and_worker_that_joined_by_one_address_outlive_that_master() {
     for flags in [format!(" --join {party}"), String::new()] {
         start_worker(&cluster, &flags).kill();
     }
+
+    // A new worker is told only the dead master, but its token knows the others.
+    fs::remove_dir_all(cluster.path("attic")).expect("the test owns it");
+    start_worker(
+        &cluster,
+        &format!(" --cluster {first} --join @token --id cellar"),
+    )
+    .kill();
 
     // The list follows the cluster, and keeps what was typed.
     cluster.run(&words("cluster remove 0"));

@@ -183,8 +183,17 @@ fn warn_of_other_authority(file: &Path, invitation: &Invitation) {
 /// the worker remembers.
 async fn find_masters(app: &App, args: &WorkerArgs) -> Result<Vec<String>, Failure> {
     let invited = join(args).await?;
-    if let Some(named) = app.cluster.clone().or(invited) {
+    if let Some(mut named) = app.cluster.clone() {
+        // A token of the same cluster may know the masters that are still alive.
+        let mut invited = invited.unwrap_or_default();
+        if invited.iter().any(|master| named.contains(master)) {
+            invited.retain(|master| !named.contains(master));
+            named.extend(invited);
+        }
         return Ok(named);
+    }
+    if let Some(invited) = invited {
+        return Ok(invited);
     }
     let remembered = masters::remembered(&args.dir.join(IDENTITY_FILE));
     if remembered.is_empty() {

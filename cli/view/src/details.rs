@@ -7,8 +7,8 @@ use vivat_shared::commands::SERVES;
 use vivat_shared::details::{
     AbsentColumn, Details, DialectRemark, DroppedCounters, FirstLoad, GoneFiles, HiddenNames,
     HiddenObjects, Inputs, LoadFiles, NewColumn, NewTable, OutdatedResults, OverruledWorker,
-    ReplacedInputs, RetypedColumn, SkippedOutput, UndeletedFiles, UnguardedOutput, UnguardedTable,
-    WaitingFiles, WidenedColumn, WrittenFiles,
+    ReplacedInputs, RetypedColumn, SkippedOutput, UncheckedAbsence, UndeletedFiles,
+    UnguardedOutput, UnguardedTable, WaitingFiles, WidenedColumn, WrittenFiles,
 };
 use vivat_shared::health::HealthCause;
 use vivat_shared::ids::WorkerId;
@@ -58,6 +58,13 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     remarks.extend(load_remarks(job));
     remarks.extend(source_remarks(job));
     remarks.extend(job.details.all().map(overruled_worker));
+    if let Some(UncheckedAbsence { place }) = job.details.get() {
+        let text = format!(
+            "one worker found nothing at {place}, and the others could not look, because they are \
+             draining or unhealthy; if something is there, check that worker's mounts"
+        );
+        remarks.push(Remark::new("unchecked-absence", text));
+    }
     if job.state == JobState::Succeeded {
         remarks.extend(new_table_remarks(job));
         remarks.extend(overlap_remarks(&job.details));

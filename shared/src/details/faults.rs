@@ -30,6 +30,12 @@ pub struct GrantTerms {
     /// The job waits for a store now. The task should ask it before it does any work.
     #[prost(bool, tag = "5")]
     pub is_store_away: bool,
+    /// The places that this worker has lately found absent, while another one did not.
+    #[prost(string, repeated, tag = "6")]
+    pub wrongly_absent: Vec<String>,
+    /// Other workers could see the job's files, but none of them can be asked now.
+    #[prost(bool, tag = "7")]
+    pub lacks_witness: bool,
 }
 
 impl Detail for GrantTerms {
@@ -54,6 +60,19 @@ impl Detail for Absence {
     fn key(&self) -> String {
         format!("{:08x}", crc32c::crc32c(self.place.as_bytes()))
     }
+}
+
+/// A plan has gone on after an [`Absence`], because no other worker could look.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct UncheckedAbsence {
+    /// The first such place.
+    #[prost(string, tag = "1")]
+    pub place: String,
+}
+
+impl Detail for UncheckedAbsence {
+    const KIND: &'static str = "unchecked-absences";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
 }
 
 /// A worker could not do a task that another one could. The job has gone on without it.

@@ -41,6 +41,11 @@ pub trait Place {
         unreachable!("refused by `cannot`");
     }
 
+    /// Decides whether the masters can be reached at the addresses that they advertise.
+    fn allow_advertised(&mut self, _is_allowed: bool) {
+        unreachable!("refused by `cannot`");
+    }
+
     /// Returns a folder that this process and all workers have under the same path.
     fn shared_folder(&self) -> Option<PathBuf> {
         None

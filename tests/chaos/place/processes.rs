@@ -157,6 +157,14 @@ impl Place for Processes {
         identities.expired(&identities.admin().current())
     }
 
+    fn allow_advertised(&mut self, is_allowed: bool) {
+        if is_allowed {
+            self.cluster.network().open_hint_links();
+        } else {
+            self.cluster.network().close_hint_links();
+        }
+    }
+
     fn shared_folder(&self) -> Option<std::path::PathBuf> {
         Some(self.lake.path().to_owned())
     }

@@ -5,8 +5,8 @@
 //! Two kinds of address are sent to everybody in answers: a master's client address, in hints
 //! at the leader, and the address at which a worker serves segments. For these, processes
 //! advertise [`HOST`], where a proxy listens on the port that the process uses on 127.0.0.1.
-//! The proxies for hints refuse connections until a test calls [`Network::open_doors`]: until
-//! then, following a hint fails at once, and every process stays on its own links.
+//! The proxies for hints refuse connections until a test calls [`Network::open_hint_links`].
+//! Until then, following a hint fails at once, and every process stays on its own links.
 //!
 //! The test's own clients reach the masters directly, so that what the test observes doesn't
 //! depend on what it breaks. Clients that should feel the faults use
@@ -128,7 +128,7 @@ impl Network {
             proxies,
             _runtime: runtime,
         };
-        network.set(&network.hint_links(), Rule::Reset);
+        network.close_hint_links();
         Some(network)
     }
 
@@ -165,6 +165,11 @@ impl Network {
     /// Lets processes reach the leader that a hint names.
     pub fn open_hint_links(&self) {
         self.set(&self.hint_links(), Rule::Pass);
+    }
+
+    /// Makes every process stay on its own links.
+    pub fn close_hint_links(&self) {
+        self.set(&self.hint_links(), Rule::Reset);
     }
 
     /// Sets a rule for both directions of these links.

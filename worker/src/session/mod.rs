@@ -189,8 +189,13 @@ impl Session {
                     return registration;
                 }
                 Ok(Err(error)) => error.to_string(),
-                Err(ClientError::NoLeader { waited, .. }) => {
-                    tracing::warn!(waited_s = waited.as_secs(), "no leader to register with");
+                Err(ClientError::NoLeader { waited, tried, .. }) => {
+                    let asked = tried.join(",");
+                    tracing::warn!(
+                        waited_s = waited.as_secs(),
+                        asked,
+                        "no leader to register with"
+                    );
                     continue;
                 }
                 Err(error) if error.refusal() == Refusal::NotAllowed => {

@@ -46,10 +46,10 @@ impl Slots {
         };
         tell_about_stores(&grant, &outcome);
         keep_log(&self.services, &grant, log, &mut outcome);
-        if matches!(outcome, Outcome::Failed(_)) {
+        if let Outcome::Failed(failure) = &outcome {
             // The next pull must say so if the disk is full, or it would bring the next failure.
             self.services.dir.check_full();
-            if grant.has_side_effects() && !grant.progress.is_past_recall() {
+            if grant.has_side_effects() && !has_begun_a_command(&grant, &failure.cause) {
                 grant.tell(&NoCommandBegun {});
             }
         }
@@ -99,6 +99,16 @@ impl Slots {
         let had_less = self.services.memory_bytes(grant) < self.services.slot_memory_bytes;
         had_less && *reason == ReplanReason::OutOfMemory
     }
+}
+
+/// Returns true if a failed attempt may have run a command with side effects.
+fn has_begun_a_command(grant: &Grant, cause: &FailureCause) -> bool {
+    // An attempt is past recall just before it starts a command, so also if that is not found.
+    let counts = grant.progress.counts();
+    let is_first_start = matches!(grant.work, Work::Stage(_))
+        && matches!(cause, FailureCause::CommandNotFound { .. })
+        && counts.inputs_succeeded + counts.inputs_failed == 0;
+    grant.progress.is_past_recall() && !is_first_start
 }
 
 /// Adds to the report what the masters need to tell an outage from a wrong address.

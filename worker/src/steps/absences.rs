@@ -5,7 +5,8 @@
 //! count. A plan collects all of them before it changes anything, so one more plan is enough.
 
 use vivat_files::output::Directory;
-use vivat_shared::details::{Absence, Details, GrantTerms};
+use vivat_shared::cause::FailureCause;
+use vivat_shared::details::{Absence, Details, GrantTerms, UncheckedAbsence};
 use vivat_shared::job::{OutputLocation, Visibility, is_url};
 
 use crate::attempt::{Attempt, Fault};
@@ -74,6 +75,7 @@ impl Absences {
     }
 
     /// Tells the places. Hands the plan back if another worker can look at one that is new.
+    /// If none can, and this worker has been wrong about such a place, the plan fails.
     pub(super) fn report(self, attempt: &Attempt<'_>) -> Result<(), Fault> {
         // The listing of a stopped attempt ends early.
         if attempt.is_stopped() {
@@ -85,12 +87,32 @@ impl Absences {
             attempt.grant.give_way();
             return Err(Fault::Stopped);
         }
+
+        // Nobody else will look.
+        let mut unconfirmed = self.unconfirmed(&terms);
+        if let Some(place) = unconfirmed.find(|place| terms.wrongly_absent.contains(place)) {
+            let detail = format!(
+                "it finds nothing at {place}, where another worker has lately found something, and \
+                 no other one can look now; repair its mount, or restart it if nothing is there"
+            );
+            return Err(FailureCause::Refused { detail }.into());
+        }
+        if terms.lacks_witness
+            && let Some(place) = self.unconfirmed(&terms).next()
+        {
+            attempt.grant.tell(&UncheckedAbsence { place });
+        }
         Ok(())
     }
 
+    /// Returns the places that no other worker has found absent.
+    fn unconfirmed(&self, terms: &GrantTerms) -> impl Iterator<Item = String> {
+        let places = self.0.all::<Absence>().map(|absence| absence.place);
+        places.filter(|place| !terms.known_absent.contains(place))
+    }
+
     fn need_second_look(&self, terms: &GrantTerms) -> bool {
-        let mut absences = self.0.all::<Absence>();
-        terms.asks_others && absences.any(|absence| !terms.known_absent.contains(&absence.place))
+        terms.asks_others && self.unconfirmed(terms).next().is_some()
     }
 }
 

@@ -67,12 +67,20 @@ pub(crate) fn grant_terms(
         Some(_) => Vec::new(),
         None => subjects(&[Claim::Missing, Claim::Unusable]),
     };
+    let could_look =
+        |other: &Worker| other.id != worker && other.is_registered() && other.can_read_for(job);
     Some(GrantTerms {
         asks_others: has_other && opinions.has_room_for(task, worker),
         known_absent: subjects(&[Claim::Absent]),
         known_failed,
         waits_for_stores: outage_wait_ms(step) > 0,
         is_store_away,
+        wrongly_absent: if is_plan {
+            state.health().missed_by(worker, state.age_ms())
+        } else {
+            Vec::new()
+        },
+        lacks_witness: is_plan && !has_other && state.workers().any(could_look),
     })
 }
 

@@ -95,6 +95,15 @@ impl HealthRecords {
         age_ms >= first_ms + MISSED_AGAIN_AFTER_MS
     }
 
+    /// Returns the places where a worker has lately found nothing, and the next one has.
+    pub(crate) fn missed_by(&self, worker: WorkerId, age_ms: u64) -> Vec<String> {
+        let places = self.missed.get(&worker).into_iter().flatten();
+        places
+            .filter(|(_, first_ms)| age_ms < *first_ms + MISSED_MEMORY_MS)
+            .map(|(place, _)| place.clone())
+            .collect()
+    }
+
     /// Drops everything about a worker whose epoch has ended.
     pub(crate) fn forget(&mut self, worker: WorkerId) {
         self.records.remove(&worker);

@@ -66,7 +66,7 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
         lines.extend(explain_next(state, job, active, next, liveness));
     } else {
         lines.push(format!(
-            "no task of {} is idle: {} attempts are granted",
+            "no task of {} is idle; granted attempts: {}",
             job.id, active.running
         ));
     }

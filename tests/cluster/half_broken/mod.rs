@@ -5,10 +5,10 @@
 //! unless it is not asking for work at that moment. So a test repeats its job until the fault has
 //! struck, and checks every result.
 
-use std::cell::Cell;
+mod second_opinions;
+
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::fs::symlink;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -16,14 +16,13 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use vivat_shared::health::{SPEED_SET_BY_TESTS, STALLED_AFTER_MS};
-use vivat_testkit::mounts::{BrokenMount, Change, LoopDisk, as_seen_by, own_mounts};
+use vivat_testkit::mounts::{BrokenMount, Change, LoopDisk, own_mounts};
 
 use crate::each::{results, write};
 use crate::each_cluster::run;
 use crate::faults::{await_true, poll_until};
 use crate::harness::{
-    Cluster, Extras, Job, JobView, Setup, Shape, StoppedQueries, assert_same_as_oracle, describe,
-    output_bytes, parse,
+    Cluster, Extras, Job, JobView, Setup, Shape, StoppedQueries, assert_same_as_oracle, parse,
 };
 
 /// An attempt then stalls in three seconds, and a worker returns in six.
@@ -34,10 +33,8 @@ pub const DISK_POINT: &str = "disk-check";
 const TO_BAD_WORKER: &str = "--policy=round-robin";
 /// A fault must strike within so many jobs.
 const JOBS_MAX: usize = 10;
-/// The exit codes for an input that does not exist, of a probe that fails, and for left-out inputs.
-const EXIT_NOT_FOUND: i32 = 3;
+/// The exit code of a probe that fails.
 const EXIT_UNAVAILABLE: i32 = 5;
-const EXIT_INPUTS_FAILED: i32 = 8;
 /// How long a command is silent at the real times, if this variable does not say it.
 const SILENCE_VARIABLE: &str = "VIVAT_SILENT_SECONDS";
 const SILENT_SECONDS: u64 = 75;
@@ -145,13 +142,6 @@ fn assert_nobody_blamed(cluster: &Cluster) {
     assert!(all.iter().all(is_fine), "{all:?}");
 }
 
-/// Returns the remark that says which worker a job has not believed.
-fn overruling(job: &JobView) -> Option<&str> {
-    let remarks = job.0["remarks"].as_array().expect("a list");
-    let remark = remarks.iter().find(|it| it["kind"] == "overruled-worker")?;
-    remark["text"].as_str()
-}
-
 fn word_count(input: &str, output: &str) -> Job {
     Job {
         input: input.to_owned(),
@@ -188,165 +178,6 @@ fn query_whose_process_is_stopped_runs_on_another_worker() {
     assert!(stopped.has_struck());
     await_blame_for_stall(&cluster);
     cluster.assert_serves_another_job();
-}
-
-#[test]
-fn worker_that_does_not_see_the_input_is_overruled_and_a_remark_says_so() {
-    let Some(mut cluster) = start_with_own_mounts() else {
-        return;
-    };
-    write(cluster.dir(), "nas/in/1.txt", "a b a\n");
-    let _missing = break_mount(&mut cluster, "nas", BrokenMount::Missing);
-    let input = url(&cluster, "nas/in");
-    repeat_until("a remark", |number| {
-        let flags = format!("--reducers 1 {TO_BAD_WORKER} --output vivat://words-{number}");
-        let job = succeed(&cluster, &format!("submit word-count {input} {flags}"));
-        let counts = printed(&cluster, &format!("data cat words-{number}"));
-        assert_eq!(counts, "a\t2\nb\t1\n");
-        let Some(remark) = overruling(&job) else {
-            return false;
-        };
-        assert!(remark.contains("nas/in"), "{remark}");
-        assert!(remark.matches("worker-").count() >= 2, "{remark}");
-        true
-    });
-    await_verdict(&cluster, "impaired", "overruled");
-}
-
-#[test]
-fn mistyped_input_fails_with_its_usual_message_and_marks_nobody() {
-    let cluster = start(&fast());
-    let input = url(&cluster, "typo");
-    let line = format!("submit word-count {input} --output vivat://words --wait");
-    let said = describe(&run(&cluster, &line, EXIT_NOT_FOUND));
-    assert!(
-        said.contains(&format!("input not found: {input}")),
-        "{said}"
-    );
-    assert!(said.contains("hint: check the path"), "{said}");
-
-    let job = cluster.await_job_end("job-1");
-    assert_eq!(job.attempts("started"), 2, "each is asked once: {}", job.0);
-    assert_eq!(overruling(&job), None);
-    assert_nobody_blamed(&cluster);
-}
-
-#[test]
-fn load_whose_planner_sees_an_empty_folder_loads_the_new_files() {
-    let Some(mut cluster) = start_with_own_mounts() else {
-        return;
-    };
-    fs::create_dir(cluster.path("lake")).expect("the test owns it");
-    let (logs, table) = (url(&cluster, "logs/*.csv"), url(&cluster, "lake/t"));
-    let line = format!(
-        "sql 'from raw' --table 'raw={logs}' --only-new raw --output {table} \
-         --parts-format delta --append --detach {TO_BAD_WORKER}"
-    );
-    // Writes one more file of one row, and loads it.
-    let load = |cluster: &Cluster, files: usize| {
-        write(cluster.dir(), &format!("logs/{files}.csv"), "a\n1\n");
-        let job = succeed(cluster, &line);
-        let count = "sql --cluster embedded \"select count(*) n from 'lake/t'\"";
-        assert_eq!(
-            printed(cluster, count),
-            format!("n\n{files}\n"),
-            "{}",
-            job.0
-        );
-        job
-    };
-    load(&cluster, 1);
-
-    let _empty = break_mount(&mut cluster, "logs", BrokenMount::Empty);
-    let files = Cell::new(1);
-    let load_next = || {
-        files.set(files.get() + 1);
-        load(&cluster, files.get())
-    };
-    repeat_until("a remark", |_| overruling(&load_next()).is_some());
-    // Only the same absence some seconds later marks the worker.
-    let health = || {
-        load_next();
-        Some(all_health(&cluster))
-    };
-    cluster.poll("a verdict", health, |all| all[BAD]["cause"] == "overruled");
-    await_verdict(&cluster, "impaired", "overruled");
-}
-
-#[test]
-fn worker_without_the_mount_of_the_output_writes_nothing_below_the_mount_point() {
-    let Some(mut cluster) = start_with_own_mounts() else {
-        return;
-    };
-    write(cluster.dir(), "in.txt", "a b a\n");
-    write(cluster.dir(), "nas/results/README", "of the team\n");
-    let _empty = break_mount(&mut cluster, "nas", BrokenMount::Empty);
-    let mount_point = as_seen_by(cluster.worker(BAD).id(), &cluster.path("nas"));
-    let input = url(&cluster, "in.txt");
-
-    // Under the second policy the bad worker mostly gets tasks of a plan that it has not made.
-    for policy in ["round-robin", "random"] {
-        repeat_until("a remark", |number| {
-            let output = format!("nas/results/{policy}-{number}");
-            let flags = format!("--reducers 6 --policy {policy} --output");
-            let line = format!(
-                "submit word-count {input} {flags} {}",
-                url(&cluster, &output)
-            );
-            let job = succeed(&cluster, &line);
-
-            let counts = String::from_utf8(output_bytes(&cluster.path(&output)));
-            let counts = counts.expect("words are text");
-            assert!(
-                counts == "a\t2\nb\t1\n" || counts == "b\t1\na\t2\n",
-                "{counts}"
-            );
-            let below = fs::read_dir(&mount_point).expect("the test may look there");
-            let below: Vec<_> = below.flatten().collect();
-            assert!(below.is_empty(), "{below:?} after {}", job.0);
-            overruling(&job).is_some()
-        });
-    }
-}
-
-#[test]
-fn keep_going_leaves_out_an_input_that_no_worker_can_read_and_marks_nobody() {
-    let cluster = start(&fast());
-    write(cluster.dir(), "in/a", "ant");
-    symlink("gone", cluster.path("in/b")).expect("the test owns it");
-    let inputs = [url(&cluster, "in/a"), url(&cluster, "in/b")].join(" ");
-    let line = format!("each {inputs} --output copies --keep-going --stdout {{name}} -- cat {{}}");
-    let said = describe(&run(&cluster, &line, EXIT_INPUTS_FAILED));
-    assert!(said.contains("in/b"), "{said}");
-    assert_eq!(results(&cluster.path("copies")), json!({"a": "ant"}));
-    assert_eq!(overruling(&cluster.await_job_end("job-1")), None);
-    assert_nobody_blamed(&cluster);
-}
-
-#[test]
-fn keep_going_leaves_out_no_input_that_only_one_worker_misses() {
-    let Some(mut cluster) = start_with_own_mounts() else {
-        return;
-    };
-    write(cluster.dir(), "nas/b", "bee");
-    write(cluster.dir(), "in/c", "cat");
-    // The first link leads nowhere for all workers, and the second only for the bad one.
-    for (target, link) in [("gone", "in/a"), ("../nas/b", "in/b")] {
-        symlink(target, cluster.path(link)).expect("the test owns it");
-    }
-    let _missing = break_mount(&mut cluster, "nas", BrokenMount::Missing);
-    let input = url(&cluster, "in");
-    for attempts in [4, 1] {
-        let output = format!("copies-{attempts}");
-        let flags = format!(
-            "--output {} --max-attempts {attempts}",
-            url(&cluster, &output)
-        );
-        let line = format!("each {input} {flags} --keep-going --stdout {{name}} -- cat {{}}");
-        run(&cluster, &line, EXIT_INPUTS_FAILED);
-        let copies = results(&cluster.path(&output));
-        assert_eq!(copies, json!({"b": "bee", "c": "cat"}));
-    }
 }
 
 #[test]
