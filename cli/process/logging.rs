@@ -11,7 +11,7 @@ use crate::args::Command;
 const VARIABLE: &str = "VIVAT_LOG";
 /// The filter for operators. It leaves out openraft's warnings: there is one for every try to reach
 /// a dead master, and our own log says that once. `vivat` matches all crates that begin with it.
-/// The Delta kernel logs an error for each table that does not exist yet. Its callers tell real ones.
+/// The Delta kernel logs an error for each new table. Its callers report the real errors.
 const FOR_OPERATORS: &str = "warn,openraft=error,delta_kernel=off,vivat=info";
 
 /// Starts logging with the filter for this command.

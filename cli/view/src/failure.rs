@@ -289,8 +289,8 @@ pub(crate) fn hint_of_outage(details: &Details, cause: &FailureCause) -> Option<
             _ => format!("waited {}", describe_ms(waited_ms)),
         };
         return Some(format!(
-            "{} was away, and the job {waited}: when that is back, run it again or continue it with \
-             `vivat job retry`; --outage-wait sets how long it waits",
+            "{} was away, and the job {waited}: when that is back, run it again or continue it \
+             with `vivat job retry`; --outage-wait sets how long it waits",
             shown(&store)
         ));
     }
