@@ -118,9 +118,15 @@ fn await_verdict(cluster: &Cluster, status: &str, cause: &str) {
     assert_eq!(blamed.count(), 1, "{all:?}");
 }
 
+/// Repeats a job until the bad worker is blamed for a stall. On a busy machine the second attempt
+/// may stall too, and then the first proves nothing.
+///
 /// The checks of a worker that has stalled are good, so a slow test may find it on trial already.
-fn await_blame_for_stall(cluster: &Cluster) {
-    let all = || Some(all_health(cluster));
+fn repeat_until_blamed(cluster: &Cluster, job: impl Fn()) {
+    let all = || {
+        job();
+        Some(all_health(cluster))
+    };
     cluster.poll("a verdict", all, |all| all[BAD]["cause"] == "stalled");
 }
 
@@ -168,15 +174,13 @@ fn query_whose_process_is_stopped_runs_on_another_worker() {
     let stopped = StoppedQueries::start(cluster.worker(BAD).id());
     let query = "select sum(a) s from 't.csv'";
     let line = format!("sql --detach --parts-format csv {TO_BAD_WORKER} \"{query}\"");
-    repeat_until("a second attempt", |_| {
+    repeat_until_blamed(&cluster, || {
         let job = succeed(&cluster, &line);
         let id = job.0["job_id"].as_str().expect("ids are text");
         assert_eq!(printed(&cluster, &format!("job output {id}")), "s\n4\n");
         assert_eq!(job.attempts("failed"), 0, "{}", job.0);
-        job.attempts("started") > job.attempts("succeeded")
     });
     assert!(stopped.has_struck());
-    await_blame_for_stall(&cluster);
     cluster.assert_serves_another_job();
 }
 
@@ -213,13 +217,12 @@ fn assert_late_commit_changes_nothing(point: &str) {
     let hang = cluster.worker_orders(BAD).hang_at(point);
     let flags = [TO_BAD_WORKER, "--overwrite"];
     let (old, new) = (word_count("old.txt", "out"), word_count("new.txt", "out"));
-    repeat_until("a commit that stands still", |_| {
+    repeat_until_blamed(&cluster, || {
         let job = cluster.await_success(&cluster.submit_with(&old, &flags));
         assert_eq!(job.attempts("failed"), 0, "{}", job.0);
         assert_same_as_oracle(&cluster, &old);
-        hang.has_struck()
     });
-    await_blame_for_stall(&cluster);
+    assert!(hang.has_struck());
     cluster.await_success(&cluster.submit_with(&new, &flags));
 
     drop(hang);
