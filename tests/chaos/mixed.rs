@@ -61,7 +61,8 @@ pub fn run(place: &mut impl Place, home: &Home, options: &Options, jobs_min: u32
     }
     let calm = finish(lanes);
 
-    let (lanes, wanted) = (start_lanes(home, &work, LANES - 1), jobs() + jobs_min);
+    let lanes = start_lanes(home, &work, LANES - 1);
+    let wanted = jobs() + jobs_min;
     let mut troubled = Vec::new();
     let mut struck = Vec::new();
     while struck.len() < faults.len() || jobs() < wanted {

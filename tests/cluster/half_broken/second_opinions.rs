@@ -21,7 +21,9 @@ const EXIT_INPUTS_FAILED: i32 = 8;
 /// Returns the remark that says which worker a job has not believed.
 fn overruling(job: &JobView) -> Option<&str> {
     let remarks = job.0["remarks"].as_array().expect("a list");
-    let remark = remarks.iter().find(|it| it["kind"] == "overruled-worker")?;
+    let remark = remarks
+        .iter()
+        .find(|remark| remark["kind"] == "overruled-worker")?;
     remark["text"].as_str()
 }
 
@@ -72,7 +74,8 @@ fn load_whose_planner_sees_an_empty_folder_loads_the_new_files() {
         return;
     };
     fs::create_dir(cluster.path("lake")).expect("the test owns it");
-    let (logs, table) = (url(&cluster, "logs/*.csv"), url(&cluster, "lake/t"));
+    let logs = url(&cluster, "logs/*.csv");
+    let table = url(&cluster, "lake/t");
     let line = format!(
         "sql 'from raw' --table 'raw={logs}' --only-new raw --output {table} \
          --parts-format delta --append --detach {TO_BAD_WORKER}"
