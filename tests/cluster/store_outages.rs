@@ -214,8 +214,11 @@ fn tries_of_a_store_that_is_away_do_not_run_the_commands_again() {
     let refusing = front.refuse(Refusal::Busy);
     write(cluster.dir(), "go", "");
 
-    // These are the plan, the first attempt, and two tries.
-    cluster.await_job(job, "the second try", |job| job.attempts("started") >= 4);
+    // The job does not count attempts that it has taken back, so only the log has the tries.
+    await_true("the second try has failed", || {
+        let log = std::fs::read_to_string(cluster.path("worker-0.log"));
+        log.is_ok_and(|log| log.contains("reduce-0.3"))
+    });
     assert_eq!(calls(), 1);
     drop(refusing);
     assert_eq!(cluster.await_success(job).attempts("failed"), 0);
