@@ -5,8 +5,10 @@ lake.py nothing-new DIR            a load that finds nothing new among 100,000 f
 lake.py tpch DIR TABLES QUERIES    the queries over Delta tables, and over Parquet
 lake.py year DIR                   2,000 hourly loads into a stand-in for S3, with daily upkeep
 lake.py rewrite DIR                `delete` and `optimize` over 1 GiB of Parquet, beside deltalake
+lake.py merge DIR                  merges of 1 % and of 30 % into the same, beside deltalake
+lake.py large-merge DIR            ten million changes into 50 million rows, within 1 GiB
 
-`load` and `rewrite` also give the processor time and the peak memory of all processes of a side.
+`load` and the last three also give the processor time and peak memory of all processes of a side.
 For the cluster those include masters and client. Memory is sampled, and leaves out mapped files.
 
 With VIVAT_BENCH_TINY=1 the inputs are tiny.
@@ -38,6 +40,7 @@ SMALL_FILES, SMALL_ROWS = 64, 480_000 // SHRINK
 KIT = Path(__file__).resolve().parents[2] / "tests/kit"
 SAMPLE_SECONDS = 0.05
 APPEND = ["--only-new=raw", "--parts-format=delta", "--append"]
+MERGE = ["from 'changes.parquet'", "--output=lake", "--parts-format=delta", "--merge-on=id"]
 # The rows of all days are in every file, so they must move to their partitions.
 REQUESTS = """
     select timestamp '2026-01-01' + to_seconds((hash(n, 1) % (30 * 86400))::bigint) as time,
@@ -201,10 +204,10 @@ def tpch(tables: str, queries: str) -> None:
     goals.at_most("ratio", ratio, 1.15)
 
 
-def rewrite() -> None:
-    """Each of 64 files has rows to delete. Vivat's worker has 1 GiB, and runs before the clock."""
+def write_original() -> None:
+    """Writes a table of 64 files with deltalake."""
     import duckdb
-    from deltalake import DeltaTable, write_deltalake
+    from deltalake import write_deltalake
 
     shutil.rmtree("original", ignore_errors=True)
     for number in range(SMALL_FILES):
@@ -213,32 +216,93 @@ def rewrite() -> None:
     size = sum(file.stat().st_size for file in Path("original").glob("*.parquet"))
     print(f"{size / 2**30:.2f} GiB")
 
-    def in_cluster(statement: str) -> Usage:
-        with cluster() as flags:
-            return usage(partial(vivat, "sql", statement, *flags))
 
-    def in_python(call: str) -> Usage:
-        script = f"import deltalake; deltalake.DeltaTable('lake').{call}"
+def change_original(words: list[str], call: str) -> None:
+    """Changes copies of that table with `vivat sql`, and with a call of deltalake.
+
+    Vivat's worker has 1 GiB, and runs before the clock.
+    """
+    import duckdb
+    from deltalake import DeltaTable
+
+    def in_cluster() -> Usage:
+        with cluster() as flags:
+            return usage(partial(vivat, "sql", *words, *flags))
+
+    def in_python() -> Usage:
+        modules = "deltalake, pyarrow.parquet" if "pyarrow" in call else "deltalake"
+        script = f"import {modules}; deltalake.DeltaTable('lake').{call}"
         return usage(partial(subprocess.check_call, [sys.executable, "-c", script]))
 
+    sides = {"deltalake": in_python, "Vivat": in_cluster}
+    runs: dict[str, list[Usage]] = {name: [] for name in sides}
+    sizes, answers = {}, set()
+    for _ in range(RUNS):
+        for name, side in sides.items():
+            shutil.rmtree("lake", ignore_errors=True)
+            shutil.copytree("original", "lake", copy_function=os.link)
+            runs[name].append(side())
+            files = DeltaTable("lake", version=SMALL_FILES).file_uris()
+            sizes[name] = [os.path.getsize(file) for file in files]
+            sums = duckdb.read_parquet(files).aggregate("count(*), sum(hash(id, status))")
+            answers.add(sums.fetchall()[0])
+    assert len(answers) == 1, f"the sides have other rows: {answers}"
+    compare(runs, sizes, "deltalake")
+
+
+def rewrite() -> None:
+    """Each file has rows to delete."""
+    write_original()
     for statement, call in {
         "delete from 'lake' where bytes % 100 = 7": "delete('bytes % 100 = 7')",
         "optimize 'lake'": "optimize.compact()",
     }.items():
-        sides = {"deltalake": partial(in_python, call), "Vivat": partial(in_cluster, statement)}
-        runs: dict[str, list[Usage]] = {name: [] for name in sides}
-        sizes, answers = {}, set()
-        for _ in range(RUNS):
-            for name, side in sides.items():
-                shutil.rmtree("lake", ignore_errors=True)
-                shutil.copytree("original", "lake", copy_function=os.link)
-                runs[name].append(side())
-                files = DeltaTable("lake", version=SMALL_FILES).file_uris()
-                sizes[name] = [os.path.getsize(file) for file in files]
-                answers.add(duckdb.read_parquet(files).aggregate("count(*), sum(id)").fetchall()[0])
-        assert len(answers) == 1, f"the sides have other rows: {answers}"
         print(statement)
-        compare(runs, sizes, "deltalake")
+        change_original([statement], call)
+
+
+def merge() -> None:
+    """Changes rows in each file, and then only the latest ones. A tenth of the keys are new."""
+    import duckdb
+
+    write_original()
+    rows = SMALL_FILES * SMALL_ROWS
+    call = (
+        "merge(pyarrow.parquet.read_table('changes.parquet'), 't.id = s.id', source_alias='s', "
+        "target_alias='t', streamed_exec=False)"
+        ".when_matched_update_all().when_not_matched_insert_all().execute()"
+    )
+    for name, condition in {
+        "1 % in all files": "hash(id) % 100 < 1",
+        "30 % in all files": "hash(id) % 100 < 30",
+        "the latest 1 %": f"id >= {rows - rows // 100}",
+    }.items():
+        duckdb.sql(
+            f"select * replace (status + 1 as status, if(id % 10 = 0, id + {rows}, id) as id) "
+            f"from 'original/*.parquet' where {condition}"
+        ).write_parquet("changes.parquet")
+        print(name)
+        change_original(MERGE, call)
+
+
+def large_merge() -> None:
+    """Replaces every fifth row of a table, on a worker with 1 GiB."""
+    import duckdb
+    from deltalake import DeltaTable, write_deltalake
+
+    rows = 50_000_000 // SHRINK
+    shutil.rmtree("lake", ignore_errors=True)
+    write_deltalake("lake", duckdb.sql(REQUESTS.format(first=0, end=rows)))
+    changes = "select * replace (0 as status) from 'lake/*.parquet' where id % 5 = 0"
+    duckdb.sql(changes).write_parquet("changes.parquet")
+    with cluster() as flags:
+        used = usage(partial(vivat, "sql", *MERGE, *flags))
+
+    table = duckdb.read_parquet(DeltaTable("lake").file_uris())
+    found = table.aggregate("count(*), sum(id), count_if((status = 0) = (id % 5 = 0))").fetchall()
+    assert found == [(rows, rows * (rows - 1) // 2, rows)], found
+    print(f"{used.seconds:.1f} s, {used.cpu_seconds:.1f} s of CPU")
+    goals.at_most("peak MiB", used.peak_bytes >> 20, 1024)
 
 
 def year() -> None:
@@ -303,4 +367,11 @@ if __name__ == "__main__":
     if name == "tpch":
         tpch(*others)
     else:
-        {"load": load, "nothing-new": nothing_new, "year": year, "rewrite": rewrite}[name]()
+        {
+            "load": load,
+            "nothing-new": nothing_new,
+            "year": year,
+            "rewrite": rewrite,
+            "merge": merge,
+            "large-merge": large_merge,
+        }[name]()

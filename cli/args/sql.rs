@@ -21,7 +21,8 @@ use super::settings::{JobArgs, Param};
         vivat sql -f report.sql --tables s3://lake/shop --output s3://lake/report --detach\n  \
         vivat sql 'select * from raw' --table raw='logs/*.csv' --only-new raw \\\n    \
         --output lake --parts-format delta --append\n  \
-        vivat sql \"delete from 'lake' where customer = 7; optimize 'lake'; vacuum 'lake'\""
+        vivat sql \"delete from 'lake' where customer = 7; optimize 'lake'; vacuum 'lake'\"\n  \
+        vivat sql \"describe history 'lake'; explain restore 'lake' to version 3\""
 )]
 pub struct SqlArgs {
     /// Statements, separated by semicolons
@@ -56,7 +57,7 @@ pub struct SqlArgs {
         value_parser = clap::value_parser!(u32).range(1..=i64::from(TASKS_MAX))
     )]
     pub parts: Option<u32>,
-    /// Write folders like day=2026-01-31/, one for each value of these columns
+    /// Write folders like day=2026-01-31/, by these columns
     #[arg(
         long,
         value_name = "COLUMN,...",
@@ -84,7 +85,27 @@ pub struct SqlArgs {
         value_parser = condition
     )]
     pub replace_where: Option<String>,
-    /// With --only-new and --replace-where: these loaded files count as new
+    /// Each row replaces the table's rows with its key, or is added
+    #[arg(
+        long,
+        value_name = "COLUMN,...",
+        value_delimiter = ',',
+        conflicts_with = "output_format",
+        value_parser = column
+    )]
+    pub merge_on: Vec<String>,
+    /// With --merge-on: for each key, the greatest value here wins
+    #[arg(long, value_name = "COLUMN", conflicts_with = "output_format", value_parser = column)]
+    pub newest_by: Option<String>,
+    /// With --merge-on: a row that matches only removes its key
+    #[arg(
+        long,
+        value_name = "CONDITION",
+        conflicts_with = "output_format",
+        value_parser = condition
+    )]
+    pub delete_where: Option<String>,
+    /// With --only-new: these loaded files count as new
     #[arg(
         long,
         value_name = "INPUT",
@@ -92,13 +113,14 @@ pub struct SqlArgs {
         value_parser = NonEmptyStringValueParser::new()
     )]
     pub reload: Vec<String>,
-    /// With --append or --replace-where: give the Delta table the query's further columns
+    /// Give the Delta table the query's further columns
     #[arg(long, conflicts_with = "output_format")]
     pub add_columns: bool,
-    /// With --overwrite: give the Delta table the query's columns, types and partitions
+    /// With --overwrite: take the query's columns, types and partitions
     #[arg(long, conflicts_with = "output_format")]
     pub overwrite_schema: bool,
-    /// Let --reload remove no row or more than it adds, and `vacuum` go below the retention
+    /// Let --reload remove no row or more than it adds, `vacuum` go below the retention, and
+    /// `restore` do without a lost list of loaded files
     #[arg(long)]
     pub yes: bool,
     /// Promise that only one job writes the Delta table at a time, where its place cannot ensure it
@@ -110,6 +132,14 @@ pub struct SqlArgs {
     /// How to run it.
     #[command(flatten)]
     pub job: JobArgs,
+}
+
+/// A job would take a blank name for none.
+fn column(typed: &str) -> Result<String, &'static str> {
+    if typed.trim().is_empty() {
+        return Err("it takes the name of a column");
+    }
+    Ok(typed.to_owned())
 }
 
 /// A job would take a blank condition for none.

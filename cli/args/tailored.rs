@@ -9,9 +9,10 @@ use super::reading::{self, table_formats};
 /// Describes a flag as `vivat sql` uses it.
 pub(super) fn for_sql(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
-        "params" | "side_files" | "skipped_max" | "keep_going" | "reuse" | "keep_others" => {
-            flag.hide(true)
-        }
+        "params" | "side_files" | "keep_going" | "reuse" | "keep_others" => flag.hide(true),
+        "skipped_max" => flag.hide_short_help(true).help(
+            "How many short rows or foreign log lines a job that removes rows accepts in its input",
+        ),
         "output" => flag.help(
             "Folder, dataset or prefix for the parts of the result; with --output-format, a file",
         ),

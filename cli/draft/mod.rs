@@ -29,6 +29,7 @@ use vivat_shared::limits::NAME_BYTES_MAX;
 use vivat_shared::notify::Notify;
 use vivat_shared::reading::Reading;
 use vivat_shared::submission::Submission;
+use vivat_shared::table_output::TableOutput;
 use vivat_view::failure::Failure;
 use vivat_view::quantity::{ByteSize, TimeSpan};
 use vivat_view::query;
@@ -317,7 +318,11 @@ fn check_flags(
     reading: &Reading,
     format: InputFormat,
 ) -> Result<(), Failure> {
-    if settings.skipped_max > 0 && steps.iter().all(query::is_query) {
+    let removes_rows = steps
+        .last()
+        .and_then(|step| TableOutput::from_parameters(&step.parameters))
+        .is_some_and(|table| table.removes_rows());
+    if settings.skipped_max > 0 && !removes_rows && steps.iter().all(query::is_query) {
         return Err(Failure::usage(
             "--skip-bad-records has no effect on a query",
         ));

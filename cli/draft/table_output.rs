@@ -5,6 +5,7 @@ use std::path::Path;
 use vivat_files::output::delta::only_new_inputs;
 use vivat_files::source::delta::is_local_table;
 use vivat_shared::job::StepSpec;
+use vivat_shared::query::{DELETE_WHERE, MERGE_ON, NEWEST_BY};
 use vivat_shared::table_output::{TableOutput, explained_table};
 use vivat_view::failure::Failure;
 
@@ -17,6 +18,8 @@ fn check_mode(table: &TableOutput, overwrites: bool) -> Result<(), Failure> {
     if keeps_rows && overwrites {
         let flag = if table.appends {
             "--append"
+        } else if table.merge.is_some() {
+            "--merge-on"
         } else {
             "--replace-where"
         };
@@ -26,13 +29,15 @@ fn check_mode(table: &TableOutput, overwrites: bool) -> Result<(), Failure> {
         );
     }
     if table.only_new.is_some() && !keeps_rows && !overwrites {
-        return Err(Failure::usage("--only-new needs --append").hint(
-            "--overwrite instead removes all rows, and loads only the files that are there now",
-        ));
+        return Err(
+            Failure::usage("--only-new needs --append or --merge-on").hint(
+                "--overwrite instead removes all rows, and loads only the files that are there now",
+            ),
+        );
     }
     if table.adds_columns && !keeps_rows {
         return Err(
-            Failure::usage("--add-columns needs --append or --replace-where")
+            Failure::usage("--add-columns needs --append, --replace-where or --merge-on")
                 .hint("an overwrite changes columns with --overwrite-schema"),
         );
     }
@@ -65,6 +70,16 @@ impl Draft {
             return Ok(());
         };
 
+        for name in [MERGE_ON, NEWEST_BY, DELETE_WHERE] {
+            if last
+                .parameters
+                .get(name)
+                .is_some_and(|value| value.trim().is_empty())
+            {
+                return Err(Failure::usage(format!("the parameter `{name}` is empty"))
+                    .hint("give it a value, or leave it out"));
+            }
+        }
         check_mode(&table, self.overwrites())?;
         if table.only_new.is_some() && !earlier.is_empty() {
             return Err(Failure::usage("--only-new needs a job of one step"));

@@ -89,6 +89,8 @@ def test_vacuum_deletes_only_expired_and_abandoned_data_files() -> None:
     outside = plant("../outside/a.parquet")
     os.utime(outside, (0, 0))
     (TABLE / "c=link").symlink_to(outside.parent.resolve())
+    sql("select 1 as n", "--output=lake/q1")
+    assert "inside the Delta table" in sql("copy (select 1) to 'lake/q.parquet'", code=2).stderr
     let_days_pass(8)
     write(2)
     running = plant("running.parquet")
@@ -105,6 +107,7 @@ def test_vacuum_deletes_only_expired_and_abandoned_data_files() -> None:
     told = json.loads(sql(*AT_ONCE, "-o", "json").stdout)["vacuum"]
     assert (told["files"], told["oldest_version"], told["uncommitted_files"]) == (1, 2, 1)
     assert running.exists() and rows() == [2]
+    assert "a vacuum deletes" in sql("from read('lake', version => 1)", code=3).stderr
 
 
 def test_deletion_vector_stays_as_long_as_a_kept_version_has_it() -> None:
@@ -155,8 +158,8 @@ def test_log_and_checkpoints_stay_small_and_loads_go_on() -> None:
 
     assert held("table-sweep kill 3", "vacuum 'lake'").wait(120) != 0
     sql("vacuum 'lake'")
-    assert min(LOG.glob("*.json")) == commit(6)
-    assert (rows(6), rows()) == (list(range(7)), list(range(13)))
+    assert min(LOG.glob("*.json")) == commit(8)
+    assert (rows(8), rows()) == (list(range(9)), list(range(13)))
     assert deltalake.DeltaTable(TABLE).transaction_version("theirs") == 7
     sql(*AT_ONCE)
     assert "no new files, 12 loaded before" in sql(*LOAD).stderr
@@ -204,3 +207,16 @@ def test_append_advises_optimize_until_that_has_run() -> None:
     sql(said.split('"')[1])
     assert "small files" not in sql(*append).stderr
     assert len(rows()) == 98
+
+
+def test_erased_value_leaves_the_log_of_a_quiet_table() -> None:
+    deltalake.write_deltalake(TABLE, pa.table({"n": [1, 2], "mail": ["ann@x.org", "bob@x.org"]}))
+    sql("delete from 'lake' where mail = 'ann@x.org'")
+    let_days_pass(400)
+
+    assert held("table-sweep kill 3", "vacuum 'lake'").wait(120) != 0
+    sql("vacuum 'lake'")
+    assert not [path for path in files() if b"ann@" in path.read_bytes()]
+    assert "ann@" not in str(parquet.read_table(LOG / f"{1:020}.checkpoint.parquet").to_pylist())
+    assert [entry["operation"] for entry in deltalake.DeltaTable(TABLE).history()] == ["VACUUM END"]
+    assert rows(1) == rows() == [2]

@@ -166,7 +166,7 @@ class Cluster:
                 "output= names a table, and the query does not use it",
                 "write_sql(query, output) writes the result of a query",
             )
-        if re.match(r"\s*(delete|optimize|vacuum)\b", query, re.IGNORECASE):
+        if re.match(r"\s*(delete|optimize|vacuum|(explain\s+)?restore)\b", query, re.IGNORECASE):
             raise usage("the statement is not a query", "execute(statement) runs it")
         keep = TemporaryDirectory(prefix="vivat-result-")
         result = Path(keep.name, "result.parquet")
@@ -190,7 +190,7 @@ class Cluster:
         `format` is `parquet` or `delta`, or `jsonl` or `csv`, perhaps with `.gz` or `.zst`; the
         default is the output's suffix, else Parquet. `tables` are the keywords of `sql`, and
         `options` the flags of `vivat sql`: `partition_by=["day"], append=True, only_new="raw"`,
-        or `replace_where="day = '2026-01-31'"`.
+        `replace_where="day = '2026-01-31'"`, or `merge_on=["id"], newest_by="changed"`.
         """
         place, format = os.fspath(output), options.pop("parts_format", format)
         suffix = ".delta" if format == "delta" else suffix_of(place, format) or ".parquet"
@@ -217,7 +217,7 @@ class Cluster:
         progress: bool = True,
         **options: Any,
     ) -> dict[str, Any]:
-        """Runs one `delete from`, `optimize` or `vacuum` on a Delta table, and waits for it.
+        """Runs one `delete from`, `optimize`, `restore` or `vacuum` on a Delta table, and waits.
 
         Returns the job as `vivat job show` has it; its `remarks` say what has changed. `tables` and
         `options` are those of `write_sql`, like `yes=True`.

@@ -223,12 +223,17 @@ class Flow(Generic[T]):
 
         `format` is `parquet`, or `jsonl`, `csv` or `text`, perhaps with `.gz` or `.zst`; the
         default is the output's suffix, else text. `columns` names the fields of tuples. With
-        `partition_by`, or the format `delta`, a query writes the records, as in `write_sql`.
+        `partition_by`, or the format `delta`, a query writes the records, as in `write_sql`. A
+        Delta table also takes `merge_on`, `newest_by`, `delete_where` and `add_columns`.
         """
         if "only_new" in options:
             raise usage("only a query knows which files are new", "use write_sql(only_new=...)")
+        delta_flags = ("merge_on", "newest_by", "delete_where", "add_columns")
+        delta = {name: options.pop(name) for name in delta_flags if name in options}
+        if delta and format != "delta":
+            raise usage(f"{next(iter(delta))} needs a Delta table", 'add format="delta"')
         if format == "delta" or partition_by or append:
-            table = {"partition_by": partition_by, "append": append}
+            table = {"partition_by": partition_by, "append": append, **delta}
             return self._save_table(output, format, columns, table, options)
         output, given = os.fspath(output), merged(self._options, options)
         suffix = suffix_of(output, format)
@@ -271,7 +276,7 @@ class Flow(Generic[T]):
             table = {**table, "tables": {"saved": rows}, "progress": options.get("progress", True)}
             if has_schema(rows.job) or self._has_rows(rows):
                 result = self._cluster.write_sql("select * from saved", output, format, **table)
-            elif table["append"]:
+            elif table["append"] or table.get("merge_on"):
                 result = Table(self._cluster, os.fspath(output), rows.job, options)
             else:
                 raise usage("there are no records", "only append=True can do without their columns")

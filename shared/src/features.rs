@@ -10,7 +10,7 @@ use crate::commands::reads_batches;
 use crate::compat::IMPLIED_FEATURES;
 use crate::job::{StepKind, StepSpec};
 use crate::reading::{Layout, PREFIX, Reading, TableFormat};
-use crate::table_output::TableOutput;
+use crate::table_output::{Operation, TableOutput};
 use crate::view::RELEASE_LABEL;
 use crate::{query, stage, task_settings};
 
@@ -51,10 +51,14 @@ pub enum Feature {
     TableUpkeep,
     /// Its plans tell what they have found absent.
     Absences,
+    /// It merges rows into a Delta table by their keys.
+    Merges,
+    /// It returns a Delta table to an earlier version.
+    Restores,
 }
 
 impl Feature {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 14] = [
         Self::CombinedFiles,
         Self::Tickets,
         Self::KeptTasks,
@@ -67,6 +71,8 @@ impl Feature {
         Self::SingleWriter,
         Self::TableUpkeep,
         Self::Absences,
+        Self::Merges,
+        Self::Restores,
     ];
 
     fn word(self) -> &'static str {
@@ -83,6 +89,8 @@ impl Feature {
             Self::SingleWriter => "single-writer",
             Self::TableUpkeep => "table-upkeep",
             Self::Absences => "absences",
+            Self::Merges => "merges",
+            Self::Restores => "restores",
         }
     }
 
@@ -96,6 +104,9 @@ impl Feature {
             }
             Self::TableOutputs => TableOutput::from_step(step).is_some(),
             Self::TableUpkeep => TableOutput::needs_upkeep(step),
+            Self::Restores => TableOutput::from_step(step)
+                .is_some_and(|table| table.operation == Some(Operation::Restore)),
+            Self::Merges => TableOutput::from_step(step).is_some_and(|table| table.merge.is_some()),
             Self::SingleWriter => {
                 step.program == query::PROGRAM
                     && step.has_stages()

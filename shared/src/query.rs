@@ -26,6 +26,12 @@ pub const ONLY_NEW: &str = "only-new";
 pub const SINGLE_WRITER: &str = "single-writer";
 /// The parameter with the condition for the rows of a Delta table that the query's rows replace.
 pub const REPLACE_WHERE: &str = "replace-where";
+/// The parameter with the key columns by which the query's rows replace those of a Delta table.
+pub const MERGE_ON: &str = "merge-on";
+/// For a merge: the column whose greatest value wins among the rows of one key.
+pub const NEWEST_BY: &str = "newest-by";
+/// For a merge: the condition for the query's rows that only remove their key.
+pub const DELETE_WHERE: &str = "delete-where";
 /// The parameter with the loaded inputs that count as new, one on each line.
 pub const RELOAD: &str = "reload";
 /// The parameter that gives a Delta table the query's further columns.
@@ -40,7 +46,11 @@ pub const OPERATION: &str = "operation";
 pub const EXPLAIN_INTO: &str = "explain-into";
 /// For a vacuum: the hours whose versions stay readable. Without it, the table says.
 pub const RETAIN_HOURS: &str = "retain-hours";
-/// For a vacuum: it only tells what it would delete.
+/// For a restore: the version to which the table returns.
+pub const RESTORE_VERSION: &str = "restore-version";
+/// For a restore: the time at which that version was the newest, in milliseconds since 1970.
+pub const RESTORE_TIME_MS: &str = "restore-time-ms";
+/// For a vacuum or a restore: it only tells what it would do.
 pub const DRY_RUN: &str = "dry-run";
 
 /// The name of the table of all inputs, if they have no names of their own.

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use crate::job::{JobSpec, StepSpec};
 use crate::query::{
-    ADD_COLUMNS, APPEND, DELTA, EXPLAIN_INTO, ONLY_NEW, OPERATION, OVERWRITE_SCHEMA, PARTITION_BY,
-    PARTS_FORMAT, PROGRAM, RELOAD, REPLACE_WHERE, SINGLE_WRITER, YES,
+    ADD_COLUMNS, APPEND, DELETE_WHERE, DELTA, EXPLAIN_INTO, MERGE_ON, NEWEST_BY, ONLY_NEW,
+    OPERATION, OVERWRITE_SCHEMA, PARTITION_BY, PARTS_FORMAT, PROGRAM, RELOAD, REPLACE_WHERE,
+    SINGLE_WRITER, YES,
 };
 use crate::shown::{shown, thousands};
 
@@ -23,10 +24,12 @@ pub enum Operation {
     Optimize,
     /// It deletes the files that no kept version needs.
     Vacuum,
+    /// It returns the table to an earlier version.
+    Restore,
 }
 
 impl Operation {
-    const ALL: [Self; 3] = [Self::Delete, Self::Optimize, Self::Vacuum];
+    const ALL: [Self; 4] = [Self::Delete, Self::Optimize, Self::Vacuum, Self::Restore];
 
     /// Returns the first word of its statement.
     #[must_use]
@@ -35,8 +38,20 @@ impl Operation {
             Self::Delete => "delete",
             Self::Optimize => "optimize",
             Self::Vacuum => "vacuum",
+            Self::Restore => "restore",
         }
     }
+}
+
+/// How the rows of a query replace those with the same key.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MergeOptions {
+    /// The columns of the key.
+    pub on: Vec<String>,
+    /// Among the rows of one key, the greatest value of this column wins.
+    pub newest_by: Option<String>,
+    /// A row of the query that matches this condition only removes its key.
+    pub delete_where: Option<String>,
 }
 
 /// What a query says of its table.
@@ -54,6 +69,8 @@ pub struct TableOutput {
     pub is_single_writer: bool,
     /// The query's rows replace those for which this condition is true.
     pub replace_where: Option<String>,
+    /// The query's rows replace those with the same key.
+    pub merge: Option<MergeOptions>,
     /// Absolute paths, globs or URLs. Their loaded files count as new.
     pub reload: Vec<String>,
     /// The Delta table gets the query's further columns.
@@ -71,17 +88,20 @@ impl TableOutput {
     #[must_use]
     pub fn from_parameters(parameters: &BTreeMap<String, String>) -> Option<Self> {
         let get = |name| parameters.get(name).map_or("", |value| value.trim());
-        let columns = get(PARTITION_BY).split(',').map(str::trim);
+        let text = |name| Some(get(name).to_owned()).filter(|text| !text.is_empty());
+        let merge = MergeOptions {
+            on: column_names(get(MERGE_ON)),
+            newest_by: text(NEWEST_BY),
+            delete_where: text(DELETE_WHERE),
+        };
         let table = Self {
             is_delta: get(PARTS_FORMAT) == DELTA,
-            partition_by: columns
-                .filter(|column| !column.is_empty())
-                .map(str::to_owned)
-                .collect(),
+            partition_by: column_names(get(PARTITION_BY)),
             appends: get(APPEND) == "true",
-            only_new: Some(get(ONLY_NEW).to_owned()).filter(|name| !name.is_empty()),
+            only_new: text(ONLY_NEW),
             is_single_writer: get(SINGLE_WRITER) == "true",
-            replace_where: Some(get(REPLACE_WHERE).to_owned()).filter(|text| !text.is_empty()),
+            replace_where: text(REPLACE_WHERE),
+            merge: (merge != MergeOptions::default()).then_some(merge),
             reload: get(RELOAD).lines().map(str::to_owned).collect(),
             adds_columns: get(ADD_COLUMNS) == "true",
             overwrites_schema: get(OVERWRITE_SCHEMA) == "true",
@@ -99,11 +119,23 @@ impl TableOutput {
     ///
     /// Returns a parameter, and what is wrong with it.
     pub fn check(&self, tables: &[String]) -> Result<(), (&'static str, String)> {
+        if let Some(merge) = &self.merge
+            && merge.on.is_empty()
+        {
+            let detail = "it needs the columns of a key: add --merge-on COLUMN";
+            let parameter = if merge.newest_by.is_some() {
+                NEWEST_BY
+            } else {
+                DELETE_WHERE
+            };
+            return Err((parameter, detail.to_owned()));
+        }
         let delta_settings = [
             (APPEND, self.appends),
             (ONLY_NEW, self.only_new.is_some()),
             (SINGLE_WRITER, self.is_single_writer),
             (REPLACE_WHERE, self.replace_where.is_some()),
+            (MERGE_ON, self.merge.is_some()),
             (ADD_COLUMNS, self.adds_columns),
             (OVERWRITE_SCHEMA, self.overwrites_schema),
             (YES, self.is_confirmed),
@@ -133,8 +165,17 @@ impl TableOutput {
     /// Returns a setting that does not go with the others, and why.
     fn contradiction(&self) -> Option<(&'static str, &'static str)> {
         let (replaces, is_load) = (self.replace_where.is_some(), self.only_new.is_some());
-        if self.operation.is_some() && (self.appends || replaces || is_load) {
+        let merges = self.merge.is_some();
+        if self.operation.is_some() && (self.appends || merges || replaces || is_load) {
             return Some((OPERATION, "the statement adds no rows to its table"));
+        }
+        if merges && (self.appends || replaces) {
+            let detail = "it takes the place of --append and --replace-where: use one of them";
+            return Some((MERGE_ON, detail));
+        }
+        if merges {
+            return (!is_load && !self.reload.is_empty())
+                .then_some((RELOAD, "it needs --only-new"));
         }
         if replaces && self.appends {
             let detail = "it replaces rows that --append would keep: leave --append out";
@@ -160,10 +201,19 @@ impl TableOutput {
     #[must_use]
     pub fn rewrites(&self) -> bool {
         self.replace_where.is_some()
+            || self.merge.is_some()
             || matches!(
                 self.operation,
                 Some(Operation::Delete | Operation::Optimize)
             )
+    }
+
+    /// Returns true if a condition or the job's inputs choose rows that the table loses.
+    #[must_use]
+    pub fn removes_rows(&self) -> bool {
+        self.replace_where.is_some()
+            || self.merge.is_some()
+            || self.operation == Some(Operation::Delete)
     }
 
     /// Returns true if a worker of release 0.4.0 cannot run the step.
@@ -201,6 +251,14 @@ impl TableOutput {
         let last = spec.steps.last()?;
         Self::from_step(last).filter(|_| explained_table(last).is_none())
     }
+}
+
+fn column_names(list: &str) -> Vec<String> {
+    list.split(',')
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns the path or URL of the table into which an explained query would write.

@@ -1,5 +1,5 @@
-//! Loads into a Delta table, while files arrive, a rival loads, another tool compacts, and a
-//! worker, the leader or the client is killed at each step of a commit (S21).
+//! Loads and merges into a Delta table, while files arrive, a rival loads, another tool compacts,
+//! and a worker, the leader or the client is killed at each step of a commit (S21).
 
 use std::fs;
 use std::time::Duration;
@@ -41,6 +41,16 @@ const LOAD: [&str; 13] = [
     "--quiet",
 ];
 
+/// Returns a load that merges. It also replaces the rows of the first file with equal ones, so each
+/// run rewrites files of the table.
+fn merge() -> [&'static str; 13] {
+    LOAD.map(|word| match word {
+        "select * from raw" => "from raw where file > 0 union all from 'raw/000.csv'",
+        "--append" => "--merge-on=id",
+        same => same,
+    })
+}
+
 /// Compacts the table, and checks each version that it sees, until the file `stop` exists. Each
 /// input has rows in all partitions, so a part of a load would show as a part of a file.
 const OTHER_TOOL: &str = r#"
@@ -77,6 +87,7 @@ enum Victim {
 
 struct Lake {
     cluster: Cluster,
+    line: [&'static str; 13],
     files: usize,
     /// How many loads have lost against a rival.
     defeats: usize,
@@ -103,7 +114,7 @@ impl Lake {
             orders.give(&[format!("{point} wait")]);
         }
         let mut line = command(self.cluster.dir());
-        line.args(LOAD)
+        line.args(self.line)
             .env("VIVAT_CLUSTER", self.cluster.addresses());
         let mut client = Process::spawn("the client", line, &self.cluster.path("client.log"));
         let held = || orders.iter().position(|orders| orders.is_struck(point));
@@ -114,7 +125,7 @@ impl Lake {
 
         self.add_file();
         if has_rival {
-            let rival = vivat(self.cluster.dir(), None, &LOAD);
+            let rival = vivat(self.cluster.dir(), None, &self.line);
             assert!(rival.status.success(), "{point}: {}", describe(&rival));
         }
         let killed_leader = match victim {
@@ -152,18 +163,19 @@ impl Lake {
 }
 
 /// Each case is a point, by its number, with who is killed there and whether a rival loads.
-fn survive(cases: impl Iterator<Item = (usize, Victim, bool)>) {
+fn survive(line: [&'static str; 13], cases: impl Iterator<Item = (usize, Victim, bool)>) {
     let Some(python) = python::with_modules(PACKAGES, "deltalake, pyarrow") else {
         return;
     };
     let mut lake = Lake {
         cluster: Cluster::start(Shape::THREE_MASTERS),
+        line,
         files: 0,
         defeats: 0,
     };
     fs::create_dir(lake.cluster.path("raw")).expect("the test owns it");
     lake.add_file();
-    lake.cluster.run(&LOAD);
+    lake.cluster.run(&lake.line);
     let mut line = command_of(&python, lake.cluster.dir());
     line.args(["-c", OTHER_TOOL, &ROWS_PER_FILE.to_string()]);
     let mut other = Process::spawn("deltalake", line, &lake.cluster.path("deltalake.log"));
@@ -172,8 +184,12 @@ fn survive(cases: impl Iterator<Item = (usize, Victim, bool)>) {
     for (point, victim, has_rival) in cases {
         lake.load(points[point % points.len()], victim, has_rival);
     }
-    lake.cluster.run(&LOAD);
-    assert!(lake.defeats > 0, "no rival has won");
+    lake.cluster.run(&lake.line);
+    if lake.line == LOAD {
+        assert!(lake.defeats > 0, "no rival has won");
+    } else {
+        assert_eq!(lake.defeats, 0, "a merge is planned again after a rival");
+    }
 
     fs::write(lake.cluster.path("stop"), "").expect("the test owns it");
     let status = other.await_end(ENDS_WITHIN);
@@ -189,14 +205,30 @@ fn survive(cases: impl Iterator<Item = (usize, Victim, bool)>) {
 #[test]
 fn each_row_is_loaded_once_if_the_worker_is_killed_at_any_step() {
     let of_workers = sample(0..6, 1).map(|point| (point, Victim::Worker, point % 2 == 1));
-    survive(of_workers.chain([(1, Victim::Leader, false), (2, Victim::Client, true)]));
+    survive(
+        LOAD,
+        of_workers.chain([(1, Victim::Leader, false), (2, Victim::Client, true)]),
+    );
 }
 
 #[test]
 #[ignore = "slow"]
 fn each_row_is_there_once_after_fifty_loads_with_all_kills_and_rivals() {
     let victims = [Victim::Worker, Victim::Leader, Victim::Client];
-    survive((0..50).map(|load| (load, victims[load / 6 % 3], load / 18 % 2 == 0)));
+    survive(
+        LOAD,
+        (0..50).map(|load| (load, victims[load / 6 % 3], load / 18 % 2 == 0)),
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn each_key_is_there_once_after_merges_with_all_kills_at_all_steps() {
+    let victims = [Victim::Worker, Victim::Leader, Victim::Client];
+    survive(
+        merge(),
+        (0..18).map(|load| (load, victims[load / 6], (load + load / 6) % 2 == 0)),
+    );
 }
 
 #[test]

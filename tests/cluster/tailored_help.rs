@@ -14,10 +14,7 @@ fn helps(command: &str) -> [String; 2] {
 #[test]
 fn help_lists_no_flag_that_is_refused_or_has_no_effect() {
     for (command, hidden) in [
-        (
-            "sql",
-            "--keep-going --reuse --skip-bad-records --side-file --param whole-file",
-        ),
+        ("sql", "--keep-going --reuse --side-file --param whole-file"),
         (
             "each",
             "--reducers --format --skip-bad-records --encoding --delimiter Reading",

@@ -27,6 +27,7 @@ pub async fn get_table(
     let client = app.client()?;
     let (view, _) = client.get_dataset(name).await?;
     let encoding = check_table(&client, &view).await?;
+    table_file::check_survives_vacuum(dest)?;
     let mut beside = StagedPath::new(dest)?;
     let scratch = table_file::scratch()?;
     let parts = fetch_parts(app, name, scratch.path()).await?;

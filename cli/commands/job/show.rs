@@ -165,6 +165,9 @@ pub fn summary(job: &JobView) -> String {
         0 if matches!(job.details.get(), Some(LoadFiles { new: 0, .. })) => {
             "nothing to load".to_owned()
         }
+        0 if let Some(restored) = vivat_view::restore::report(job) => {
+            vivat_view::restore::summary(&restored)
+        }
         0 if let Some(vacuumed) = job.details.get() => vivat_view::vacuum::summary(&vacuumed),
         // The written rows are mostly old ones. A remark counts those that were removed and added.
         0 if job.details.get::<TableCommit>().is_some() => {

@@ -132,6 +132,7 @@ fn check_file(place: &Location, overwrites: bool) -> Result<(), Failure> {
             "--output-format writes a file of this machine, not {display}"
         )));
     }
+    table_file::check_survives_vacuum(path)?;
     let Ok(found) = path.metadata() else {
         return Ok(());
     };

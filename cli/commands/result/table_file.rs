@@ -8,6 +8,8 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use vivat_engine::EngineError;
+use vivat_files::output::delta::is_taken_for_leftover;
+use vivat_files::source::delta::is_local_table;
 use vivat_shared::attempt::Counters;
 use vivat_shared::compat::Figures;
 use vivat_shared::job::{JobSpec, StepSpec};
@@ -98,6 +100,42 @@ pub fn check_result(spec: Option<&JobSpec>) -> Result<Encoding, Failure> {
 pub fn check_terminal(format: ResultFormat, hint: &str) -> Result<(), Failure> {
     if format == ResultFormat::Parquet && io::stdout().is_terminal() {
         return Err(Failure::usage("Parquet is not for terminals").hint(hint));
+    }
+    Ok(())
+}
+
+/// Refuses to write a file into a Delta table whose vacuum would delete it. Unlike a folder of
+/// parts, a single file has no marker that shows it to be a result.
+///
+/// # Errors
+///
+/// Exit 2 in that case.
+pub fn check_survives_vacuum(path: &Path) -> Result<(), Failure> {
+    // Links and `..` are resolved as far as the folders exist.
+    let path = Path::new(".").join(path);
+    let real = path
+        .ancestors()
+        .skip(1)
+        .find_map(|folder| {
+            Some(
+                folder
+                    .canonicalize()
+                    .ok()?
+                    .join(path.strip_prefix(folder).ok()?),
+            )
+        })
+        .unwrap_or_default();
+    for folder in real.ancestors().skip(1) {
+        if let Ok(below) = real.strip_prefix(folder)
+            && is_taken_for_leftover(&below.to_string_lossy())
+            && is_local_table(folder)
+        {
+            let message = format!(
+                "the output is inside the Delta table {}, whose vacuum would delete it",
+                folder.display()
+            );
+            return Err(Failure::usage(message).hint("name a file beside that table"));
+        }
     }
     Ok(())
 }

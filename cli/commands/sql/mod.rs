@@ -122,6 +122,7 @@ impl Session<'_> {
                     self.answer(query, &args).await?;
                 }
                 Action::Vacuum(vacuum) => self.vacuum(vacuum).await?,
+                Action::Restore(restore) => self.restore(restore).await?,
                 Action::History(history) => self.history(history).await?,
                 Action::List(tables) => tables::print(self.app, &tables)?,
                 Action::Done => {}

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use vivat_files::source::delta::is_local_table;
 use vivat_shared::query::{
-    ADD_COLUMNS, APPEND, DELTA, ONLY_NEW, OPERATION, OVERWRITE_SCHEMA, PARTITION_BY, RELOAD,
-    REPLACE_WHERE, SINGLE_WRITER, YES,
+    ADD_COLUMNS, APPEND, DELETE_WHERE, DELTA, MERGE_ON, NEWEST_BY, ONLY_NEW, OPERATION,
+    OVERWRITE_SCHEMA, PARTITION_BY, RELOAD, REPLACE_WHERE, SINGLE_WRITER, YES,
 };
 use vivat_shared::table_output::Operation;
 use vivat_view::failure::Failure;
@@ -23,6 +23,9 @@ pub(super) fn parameters(args: &SqlArgs) -> Vec<(&'static str, String)> {
             REPLACE_WHERE,
             args.replace_where.clone().unwrap_or_default(),
         ),
+        (MERGE_ON, args.merge_on.join(",")),
+        (NEWEST_BY, args.newest_by.clone().unwrap_or_default()),
+        (DELETE_WHERE, args.delete_where.clone().unwrap_or_default()),
         (RELOAD, args.reload.join("\n")),
     ];
     let switches = [

@@ -1,15 +1,15 @@
-//! The statements about the versions of a Delta table: `vacuum` and `describe history`.
+//! The statements about the versions of a Delta table: `vacuum`, `restore` and `describe history`.
 
 use std::io::{self, IsTerminal};
 use std::sync::OnceLock;
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::Vacuumed;
-use vivat_shared::query::{DELTA, DRY_RUN, RETAIN_HOURS, YES};
+use vivat_shared::query::{DELTA, DRY_RUN, RESTORE_TIME_MS, RESTORE_VERSION, RETAIN_HOURS, YES};
 use vivat_shared::shown::shown;
 use vivat_shared::table_output::Operation;
 use vivat_shared::view::JobView;
-use vivat_table::{History, Query, Vacuum};
+use vivat_table::{History, Query, Restore, RestorePoint, Vacuum};
 use vivat_view::failure::Failure;
 use vivat_view::hints::check_success;
 
@@ -52,7 +52,6 @@ impl Session<'_> {
     }
 
     fn draft_vacuum(&self, vacuum: &Vacuum, is_confirmed: bool) -> Result<Draft, Failure> {
-        let mut args = table_flags::for_operation(self.args, Operation::Vacuum, &vacuum.table)?;
         let settings = [
             vacuum
                 .retain_hours
@@ -60,6 +59,44 @@ impl Session<'_> {
             vacuum.is_dry_run.then(|| (DRY_RUN, true.to_string())),
             is_confirmed.then(|| (YES, true.to_string())),
         ];
+        self.draft_operation(Operation::Vacuum, &vacuum.table, settings)
+    }
+
+    pub(super) async fn restore(&self, restore: Restore) -> Result<(), Failure> {
+        let settings = [
+            Some(match restore.point {
+                RestorePoint::Version(version) => (RESTORE_VERSION, version.to_string()),
+                RestorePoint::TimeMs(time_ms) => (RESTORE_TIME_MS, time_ms.to_string()),
+            }),
+            restore.explains.then(|| (DRY_RUN, true.to_string())),
+            self.args.yes.then(|| (YES, true.to_string())),
+        ];
+        let draft = self.draft_operation(Operation::Restore, &restore.table, settings)?;
+        if self.args.detach {
+            return submit::submit_as(self.app, draft, false, None).await;
+        }
+
+        let ended = |job: &JobView| {
+            check_success(job)?;
+            if !restore.explains || self.app.print.is_json() {
+                return Ok(());
+            }
+            self.app.lines(
+                vivat_view::restore::report(job)
+                    .iter()
+                    .map(vivat_view::restore::describe),
+            )
+        };
+        run_draft(self.app, draft, self.args.job.timeout, &ended).await
+    }
+
+    fn draft_operation(
+        &self,
+        operation: Operation,
+        table: &str,
+        settings: impl IntoIterator<Item = Option<(&'static str, String)>>,
+    ) -> Result<Draft, Failure> {
+        let mut args = table_flags::for_operation(self.args, operation, table)?;
         for (key, value) in settings.into_iter().flatten() {
             args.job.params.push(Param {
                 key: key.to_owned(),
@@ -69,8 +106,8 @@ impl Session<'_> {
 
         // The job's commit does all the work. Its query is only shown.
         let query = Query {
-            text: "/* vacuum */ select 1".to_owned(),
-            inputs: vec![vacuum.table.clone()],
+            text: format!("/* {} */ select 1", operation.name()),
+            inputs: vec![table.to_owned()],
             ..Query::default()
         };
         self.draft(query, &args, DELTA, false)

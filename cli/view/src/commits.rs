@@ -2,29 +2,71 @@
 
 use vivat_shared::details::{
     AddedColumn, Details, DroppedPartitions, ExtraColumn, StaleLedger, StaleReason, TableCommit,
+    UnstoredColumn,
 };
+use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView};
 
 use crate::details::Remark;
+use crate::format::quoted;
 use crate::quantity::counted;
 
 pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = Vec::from_iter(stale_ledger(job));
     if job.state == JobState::Succeeded {
         remarks.extend(column_remarks(&job.details));
-        remarks.extend(
-            job.details
-                .get()
-                .map(|commit| Remark::new("table-commit", commit_text(commit))),
-        );
+        remarks.extend(merge_remarks(&job.details));
+        remarks.extend(commit_remark(job));
+        remarks.extend(undo_remark(job));
     }
     remarks
+}
+
+/// Says which rows a job has removed, and how to undo that. It is printed also under `--quiet`.
+pub fn removal(job: &JobView) -> Vec<Remark> {
+    let Some(undo) = undo_remark(job).filter(|_| job.state == JobState::Succeeded) else {
+        return Vec::new();
+    };
+    commit_remark(job).into_iter().chain([undo]).collect()
+}
+
+fn commit_remark(job: &JobView) -> Option<Remark> {
+    Some(Remark::new("table-commit", commit_text(job.details.get()?)))
+}
+
+fn undo_remark(job: &JobView) -> Option<Remark> {
+    let commit: TableCommit = job.details.get()?;
+    if commit.removed_rows == 0 {
+        return None;
+    }
+    Some(undo(job, commit.version?.checked_sub(1)?))
+}
+
+/// Names the command that returns the job's table to a version.
+pub(crate) fn undo(job: &JobView, before: u64) -> Remark {
+    let table = job.output.replace('\'', "''");
+    let statement = format!("restore '{table}' to version {before}");
+    // Double quotes are easier to read, but a shell still interprets these signs in them.
+    let argument = if statement.contains(['"', '$', '`', '\\', '!']) {
+        quoted(&statement)
+    } else {
+        format!("\"{statement}\"")
+    };
+    Remark::new("table-undo", format!("to undo it: vivat sql {argument}"))
 }
 
 fn commit_text(commit: TableCommit) -> String {
     let Some(version) = commit.version else {
         return "there was nothing to change, so the table has no new version".to_owned();
     };
+    if let Some(replaced) = commit.replaced_rows {
+        return format!(
+            "version {version} adds {}, replaces {}, and removes {}",
+            counted(commit.added_rows.saturating_sub(replaced), "row"),
+            thousands(replaced),
+            thousands(commit.removed_rows.saturating_sub(replaced)),
+        );
+    }
     let [removed, added] =
         [commit.removed_rows, commit.added_rows].map(|rows| counted(rows, "row"));
     let [old, new] = [commit.removed_files, commit.added_files].map(|files| counted(files, "file"));
@@ -33,6 +75,25 @@ fn commit_text(commit: TableCommit) -> String {
         (_, 0) => format!("version {version} removes {removed}"),
         _ => format!("version {version} removes {removed}, and adds {added}"),
     }
+}
+
+/// Says what a merge has left out.
+fn merge_remarks(details: &Details) -> Vec<Remark> {
+    let mut remarks = Vec::new();
+    for UnstoredColumn { name } in details.all() {
+        let text = format!("the table has no column `{name}`, so only --delete-where has used it");
+        remarks.push(Remark::new("unstored-column", text));
+    }
+    if let Some(TableCommit {
+        late_keys: late_keys @ 1..,
+        ..
+    }) = details.get()
+    {
+        let keys = counted(late_keys, "key");
+        let text = format!("left out the changes of {keys}, because the table has newer rows");
+        remarks.push(Remark::new("late-changes", text));
+    }
+    remarks
 }
 
 fn column_remarks(details: &Details) -> Vec<Remark> {
@@ -93,7 +154,8 @@ pub fn stale_ledger(job: &JobView) -> Option<Remark> {
         StaleReason::Restored => format!(
             "version {version} is a RESTORE, and files whose rows it took back still count as \
              loaded: load them with --reload FILE --replace-where CONDITION --yes in the place of \
-             --append, which removes the rows that match; or {repair}"
+             --append, which removes the rows that match; or {repair}. With --merge-on, only add \
+             --reload FILE"
         ),
     };
     Some(Remark::new("stale-ledger", text))

@@ -2,10 +2,13 @@
 
 use std::fs::{self, File};
 use std::io::Read as _;
+use std::path::Path;
 
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::commands::{COMMAND_PROGRAM, EACH_PROGRAM};
-use vivat_shared::query::{RELOAD, RETAIN_HOURS};
+use vivat_shared::details::DeltaVersion;
+use vivat_shared::job::is_url;
+use vivat_shared::query::{RELOAD, RESTORE_VERSION, RETAIN_HOURS};
 use vivat_shared::view::{JobState, JobView};
 
 use crate::failure::{Failure, hint_of, hint_of_outage};
@@ -35,6 +38,9 @@ const DENIALS: [(&[&str], &str); 2] = [
     ),
 ];
 
+const VACUUMED: &str = "a vacuum deletes the files of a Delta table's earlier versions: read a \
+    later version, and set delta.deletedFileRetentionDuration to keep them longer";
+
 const HIDDEN: &str = "the sandbox gives commands a /tmp of their own: --side-file or the worker's \
     --command-reads opens files of the machine's, and --sandbox off all";
 
@@ -59,9 +65,13 @@ pub fn hint(job: &JobView, failure: &JobFailure) -> String {
             return "correct the query, and run it again".to_owned();
         }
         (FailureCause::InvalidParameter { parameter, .. }, _)
-            if is_query && [RELOAD, RETAIN_HOURS].contains(&parameter.as_str()) =>
+            if is_query
+                && [RELOAD, RESTORE_VERSION, RETAIN_HOURS].contains(&parameter.as_str()) =>
         {
             return "the table is as it was".to_owned();
+        }
+        (FailureCause::InputNotFound { path }, _) if may_be_vacuumed(job, path) => {
+            return VACUUMED.to_owned();
         }
         (FailureCause::InvalidInput { .. }, _) if is_query => {
             return "`vivat describe FILE` shows how a file is read, and --format changes that"
@@ -76,6 +86,28 @@ pub fn hint(job: &JobView, failure: &JobFailure) -> String {
     let program = job.programs.get(usize::from(job.step));
     let program = program.map_or("NAME", String::as_str);
     format!("`vivat program show {program}` tells what it reads")
+}
+
+/// Returns true if a missing file seems to be named by the log of a Delta table, not by the user.
+fn may_be_vacuumed(job: &JobView, path: &str) -> bool {
+    let file = Path::new(path);
+    let is_data = file
+        .extension()
+        .is_some_and(|suffix| suffix == "parquet" || suffix == "bin");
+    if !is_data || path.contains('*') || job.statement.contains(path) {
+        return false;
+    }
+    let is_read = job
+        .details
+        .all::<DeltaVersion>()
+        .any(|read| file.starts_with(read.table));
+    // A version that the query names leaves no detail, and a store cannot be asked from here.
+    let names_version = job.statement.to_lowercase().contains("version");
+    is_read
+        || names_version && is_url(path)
+        || file
+            .ancestors()
+            .any(|folder| folder.join("_delta_log").is_dir())
 }
 
 fn front(path: &str) -> Option<String> {

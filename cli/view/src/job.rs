@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use serde::Serialize;
 use vivat_client::json::{self, timestamp};
 use vivat_shared::cause::{FailureCause, InputRange};
-use vivat_shared::details::{Generators, Schemas, Vacuumed};
+use vivat_shared::details::{Generators, Restored, Schemas, Vacuumed};
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::AttemptId;
@@ -56,6 +56,8 @@ pub struct Job<'a> {
     generators: Option<Generators>,
     #[serde(skip_serializing_if = "Option::is_none")]
     vacuum: Option<Vacuumed>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restore: Option<Restored>,
     /// What running attempts last reported.
     pub statuses: Vec<Status<'a>>,
     rounds: Vec<Round>,
@@ -212,6 +214,7 @@ impl<'a> Job<'a> {
             schemas: view.details.get(),
             generators: view.details.get(),
             vacuum: view.details.get(),
+            restore: crate::restore::report(view),
             statuses: statuses.collect(),
             rounds: view.rounds.iter().map(Round::new).collect(),
             stages: stages::of_queries(view),

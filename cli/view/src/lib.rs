@@ -28,6 +28,7 @@ pub mod quantity;
 pub mod query;
 pub mod reasons;
 pub mod remarks;
+pub mod restore;
 pub mod result;
 pub mod stages;
 pub mod suggest;

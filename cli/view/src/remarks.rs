@@ -71,6 +71,7 @@ pub fn all(job: &JobView, passed_over: &[InputRemark]) -> Vec<Remark> {
         .chain(details::remarks(job))
         .chain(crate::commands::remarks(job))
         .chain(crate::commits::remarks(job))
+        .chain(crate::restore::remarks(job))
         .chain(crate::vacuum::remarks(&job.details))
         .collect()
 }

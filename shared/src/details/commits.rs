@@ -22,6 +22,12 @@ pub struct TableCommit {
     /// The new files.
     #[prost(uint64, tag = "5")]
     pub added_files: u64,
+    /// Only a merge has this: the rows that count both as removed and as added.
+    #[prost(uint64, optional, tag = "6")]
+    pub replaced_rows: Option<u64>,
+    /// The keys that a merge has left alone, because the table has a newer row.
+    #[prost(uint64, tag = "7")]
+    pub late_keys: u64,
 }
 
 impl Detail for TableCommit {
@@ -39,6 +45,23 @@ pub struct ExtraColumn {
 
 impl Detail for ExtraColumn {
     const KIND: &'static str = "extra-columns";
+    const RULE: Rule = Rule::list(32);
+
+    fn key(&self) -> String {
+        self.name.clone()
+    }
+}
+
+/// A column of the query that the table lacks, and that only `--delete-where` reads.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct UnstoredColumn {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
+
+impl Detail for UnstoredColumn {
+    const KIND: &'static str = "unstored-columns";
     const RULE: Rule = Rule::list(32);
 
     fn key(&self) -> String {

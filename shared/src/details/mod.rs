@@ -11,6 +11,7 @@ mod dialect;
 mod faults;
 mod kinds;
 mod loads;
+mod restore;
 mod sum;
 mod vacuum;
 
@@ -24,6 +25,7 @@ pub use self::dialect::*;
 pub use self::faults::*;
 pub use self::kinds::*;
 pub use self::loads::*;
+pub use self::restore::*;
 pub use self::vacuum::*;
 use crate::attempt::{Counters, counters};
 use crate::limits::{DETAIL_BYTES_MAX, DETAIL_KIND_BYTES_MAX, DETAIL_KINDS_MAX, NAME_BYTES_MAX};

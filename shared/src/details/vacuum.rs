@@ -32,6 +32,12 @@ pub struct Vacuumed {
     /// Data files that no version names, and that are too young to be deleted.
     #[prost(uint64, tag = "8")]
     pub uncommitted_files: u64,
+    /// The version whose files stay because an unfinished restore returns to it.
+    #[prost(uint64, optional, tag = "9")]
+    pub restored_version: Option<u64>,
+    /// The empty version that was added, so that the commit of the last removal could be deleted.
+    #[prost(uint64, optional, tag = "10")]
+    pub added_version: Option<u64>,
 }
 
 impl Detail for Vacuumed {

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use vivat_shared::details::StaleLedger;
 
+use crate::delta_restore::LogRestore;
 use crate::delta_upkeep::LogUpkeep;
 use crate::table_files::{FileFacts, Rewrite, RewriteKind, TableDefinition};
 
@@ -120,7 +121,7 @@ pub struct Needs {
 }
 
 /// The log of a table, at the version that was read last.
-pub trait DeltaLog: LogUpkeep {
+pub trait DeltaLog: LogUpkeep + LogRestore {
     /// Reads the latest version, and returns its number. Returns `None` if there is no table.
     fn refresh(&mut self) -> io::Result<Option<u64>>;
     /// Returns `None` if there is no table.

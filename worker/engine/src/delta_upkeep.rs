@@ -40,6 +40,8 @@ pub struct CommitContents {
     pub uris: Vec<String>,
     /// The ids that it sets.
     pub transactions: Vec<Transaction>,
+    /// It may show values of rows that it removes: in a condition, a partition or statistics.
+    pub shows_removed_values: bool,
 }
 
 /// A log, at the version that was read last. The table must exist.
@@ -61,6 +63,15 @@ pub trait LogUpkeep {
     fn count_small_files(&self, bytes: u64) -> io::Result<Vec<u64>>;
     /// Returns true if the next version should get a checkpoint.
     fn is_checkpoint_due(&self) -> bool;
-    /// Writes a checkpoint. `keeps` is asked about each transaction id, the newest first.
-    fn checkpoint(&self, keeps: &mut dyn FnMut(&Transaction) -> bool) -> io::Result<()>;
+    /// Returns true if the log still has a version, and can write a checkpoint for it.
+    fn can_checkpoint(&self, version: u64) -> io::Result<bool>;
+    /// Writes the checkpoint of a version. `keeps` is asked about each transaction id, the newest
+    /// first.
+    fn checkpoint(
+        &self,
+        version: u64,
+        keeps: &mut dyn FnMut(&Transaction) -> bool,
+    ) -> io::Result<()>;
+    /// Writes a next version that changes nothing. Returns false if its number is taken.
+    fn commit_empty(&self) -> io::Result<bool>;
 }

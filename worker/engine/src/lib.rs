@@ -18,6 +18,7 @@ mod concatenate;
 mod control;
 pub mod cpu;
 pub mod delta_log;
+pub mod delta_restore;
 pub mod delta_upkeep;
 pub mod disk;
 mod error;

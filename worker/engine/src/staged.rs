@@ -50,6 +50,8 @@ pub struct StageSetting<'t> {
     pub scratch: &'t Path,
     /// The memory of one slot.
     pub memory_bytes: usize,
+    /// How many bad records the job may skip.
+    pub skipped_max: u64,
     /// Set when the task must stop.
     pub cancel: &'t CancelFlag,
 }
@@ -93,6 +95,8 @@ impl PlanTask<'_> {
 pub struct Target {
     /// `None` if the table does not exist.
     pub definition: Option<TableDefinition>,
+    /// With `--overwrite-schema`, the table's definition is here instead.
+    pub replaced: Option<TableDefinition>,
     /// With `--only-new`: how many files are new, and how many were loaded before.
     pub files: Option<NewFiles>,
     /// With `--only-new`: what earlier loads know of that input.

@@ -79,6 +79,8 @@ pub enum RewriteKind {
     Delete,
     /// It puts new rows in their place.
     Replace,
+    /// It replaces and deletes rows by their keys.
+    Merge,
     /// It joins small files, and changes no row.
     Optimize,
 }
@@ -100,6 +102,20 @@ pub struct Rewrite {
     pub deleted_rows: u64,
     /// Their other rows, which are in the new files.
     pub copied_rows: u64,
+    /// What only a merge has.
+    #[serde(default)]
+    pub merged: Merged,
+}
+
+/// What a merge has found in the files of its table.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Merged {
+    /// The deleted rows whose key gets a new row.
+    pub replaced_rows: u64,
+    /// The keys whose change is older than the table's row.
+    pub late_keys: u64,
+    /// The paths of the files with these newer rows. The commit depends on them, too.
+    pub newer_files: Vec<String>,
 }
 
 impl Rewrite {
@@ -112,6 +128,9 @@ impl Rewrite {
         sum.removed.extend(self.removed);
         sum.deleted_rows += self.deleted_rows;
         sum.copied_rows += self.copied_rows;
+        sum.merged.replaced_rows += self.merged.replaced_rows;
+        sum.merged.late_keys += self.merged.late_keys;
+        sum.merged.newer_files.extend(self.merged.newer_files);
     }
 }
 

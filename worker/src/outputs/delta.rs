@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use vivat_files::output::delta::Load;
-use vivat_files::output::delta::{DeltaTable, Place, VacuumRequest};
+use vivat_files::output::delta::{DeltaTable, Place, RestoreRequest, VacuumRequest};
 use vivat_files::output::objects::Objects;
 use vivat_files::output::{Durability, Prepared};
 use vivat_files::remote::shown;
 use vivat_files::source::OwnOutput;
 use vivat_files::source::delta::is_remote_table;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::DiscardedPlan;
+use vivat_shared::details::{DiscardedPlan, PlannedRestore};
 use vivat_shared::job::{OutputLocation, StepSpec, is_url};
 use vivat_shared::query::{PARTS_FORMAT, PROGRAM, TABLES};
 use vivat_shared::stage::ReplanReason;
@@ -49,19 +49,18 @@ pub(crate) fn open_delta_table(attempt: &Attempt<'_>) -> Result<Option<DeltaTabl
     let mut table = DeltaTable::new(place, &output, attempt.spec.overwrite);
     table.is_embedded = attempt.services.dir.is_embedded();
     let own = OwnOutput::new(path, false);
-    if !reads_no_input(last)
+    table.reads_table = !reads_no_input(last)
         && attempt
             .spec
             .inputs
             .iter()
-            .any(|input| own.is_named_by(input))
-    {
-        table.note_reading(outdated_rounds(attempt).max());
-    }
+            .any(|input| own.is_named_by(input));
+    table.outdated_round = outdated_rounds(attempt).max();
     Ok(Some(table))
 }
 
-/// Looks at the job's Delta table, if it has one. A vacuum is checked, but is no load.
+/// Looks at the job's Delta table, if it has one. A vacuum is checked, but is no load. Nor is a
+/// restore that will not commit.
 pub(crate) fn inspect_table(attempt: &Attempt<'_>) -> Result<Option<Load>, Fault> {
     refuse_nested_table(attempt).map_err(|cause| attempt.unless_stopped(cause))?;
     let Some(table) = open_delta_table(attempt)? else {
@@ -76,7 +75,17 @@ pub(crate) fn inspect_table(attempt: &Attempt<'_>) -> Result<Option<Load>, Fault
     let is_retry = grant.retries > 0;
     let remembered = if is_retry { grant.details.get() } else { None };
     grant.tell(&table.check_age(remembered)?);
-    table.inspect(is_retry).map(Some).map_err(failed)
+    let load = table.inspect(is_retry).map_err(failed)?;
+    if !load.is_committed
+        && let Some(request) = RestoreRequest::from_spec(attempt.spec)
+    {
+        let restored = request.plan(&table).map_err(failed)?;
+        grant.tell(&PlannedRestore { restored });
+        if restored.dry_run || !restored.changes_table {
+            return Ok(None);
+        }
+    }
+    Ok(Some(load))
 }
 
 /// Notes what the commit will depend on. Only the plan of the first step passes that on.

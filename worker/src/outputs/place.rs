@@ -66,7 +66,8 @@ pub(crate) fn required_output(attempt: &Attempt<'_>) -> Result<Output, Fault> {
 
 /// Checks that the job may write its output. For a dataset, the log decides that.
 pub(crate) fn prepare_output(attempt: &Attempt<'_>) -> Result<Prepared, Fault> {
-    if TableOutput::from_spec(attempt.spec).is_some()
+    // A statement is a job of one step, whose plan has inspected the table already.
+    if TableOutput::from_spec(attempt.spec).is_some_and(|table| table.operation.is_none())
         && let Some(load) = inspect_table(attempt)?
     {
         return begin_load(attempt, load);

@@ -1,7 +1,7 @@
 //! Commits the result of a query that is a [table of its own](vivat_shared::table_output).
 
 use vivat_files::output::AcceptedTask;
-use vivat_files::output::delta::{CommitEnd, VacuumRequest};
+use vivat_files::output::delta::{CommitEnd, RestoreRequest, VacuumRequest};
 use vivat_shared::attempt::{CommittedPart, OutputIdentity};
 use vivat_shared::compat;
 use vivat_shared::details::LoadStart;
@@ -32,7 +32,11 @@ pub(super) fn commit_table(
                 .details
                 .get()
                 .or_else(|| replaces.map(compat::load_start));
-            match start.map(|start| table.commit(start, &tasks)) {
+            let end = start.map(|start| match RestoreRequest::from_spec(attempt.spec) {
+                Some(request) => request.commit(&table, start),
+                None => table.commit(start, &tasks),
+            });
+            match end {
                 None => Ok(()),
                 Some(Ok(CommitEnd::Done(details))) => {
                     attempt.grant.tell_all(&details);

@@ -69,6 +69,7 @@ pub(super) fn stage_setting<'t>(
         parameters: &program.parameters,
         scratch,
         memory_bytes: attempt.memory_bytes(),
+        skipped_max: attempt.spec.skipped_max,
         cancel: &attempt.grant.cancel,
     }
 }

@@ -16,6 +16,7 @@
 //! - `tuning.rs` decides how finely a query is divided, and how it joins.
 //! - `lineage.rs` follows the columns of such a plan to their sources.
 //! - `removal/` finds the files that `delete`, `optimize` and `--replace-where` rewrite.
+//! - `merge/` decides which rows `--merge-on` adds, replaces and removes.
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
 //! - `task/` makes a step of it all, and runs its plan attempt and its tasks.
 //! - `trees.rs` rewrites DataFusion's plans and expressions.
@@ -28,6 +29,7 @@ mod differences;
 mod errors;
 mod functions;
 mod lineage;
+mod merge;
 mod plan;
 mod removal;
 mod sink;
@@ -43,8 +45,8 @@ mod types;
 
 pub use dialect::syntax::rewrite::function_names;
 pub use dialect::syntax::{
-    Action, Catalog, CopyTarget, History, Query, SqlError, Statement, Vacuum, is_complete,
-    statements,
+    Action, Catalog, CopyTarget, History, Query, Restore, RestorePoint, SqlError, Statement,
+    Vacuum, is_complete, statements,
 };
 pub use sink::convert::{convert, convert_parquet};
 pub use task::local::{ColumnName, column_names, convert_json};

@@ -9,7 +9,7 @@ use super::command;
 use super::tokens::{Kind, Token, is_in_word, statement_at, tokens};
 
 const STATEMENTS: &str = "copy create delete describe drop explain from help optimize quit \
-    select show summarize vacuum values with";
+    restore select show summarize vacuum values with";
 /// The keywords that begin a clause.
 const CLAUSES: &str = "select from join where group having qualify window order limit";
 /// The keywords that may begin an expression.
@@ -337,7 +337,7 @@ fn enclosing_call<'a, 't>(before: &'a [Token<'t>]) -> Option<&'a Token<'t>> {
 
 fn expects_table(before: &[Token<'_>]) -> bool {
     match before {
-        [only] => only.is("from describe desc summarize copy optimize vacuum"),
+        [only] => only.is("from describe desc summarize copy optimize restore vacuum"),
         [first, last] if first.is("drop") => last.is("view"),
         [.., other, last] if last.is("from") => {
             let call = enclosing_call(before);

@@ -3,13 +3,13 @@
 
 use vivat_engine::{NewFiles, Target, WholeFile};
 use vivat_files::output::delta::Load;
-use vivat_files::output::delta::{VacuumRequest, only_new_inputs};
+use vivat_files::output::delta::only_new_inputs;
 use vivat_files::source::above_glob;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::{FirstLoad, LoadFiles};
 use vivat_shared::job::{InputPattern, Visibility, is_url};
 use vivat_shared::query::ONLY_NEW;
-use vivat_shared::table_output::TableOutput;
+use vivat_shared::table_output::{Operation, TableOutput};
 
 use crate::attempt::opener::Opener;
 use crate::attempt::{Attempt, Fault};
@@ -17,10 +17,13 @@ use crate::inputs::delta::list_delta_log;
 use crate::inputs::listing::{LeftOut, Listed, sample_file};
 use crate::outputs::delta::{invalid_parameter, table_place};
 
-/// Returns the target of a job without a load. A vacuum's query has no files, so it does not run.
+/// Returns the target of a job without a load. The query of a vacuum or a restore has no files, so
+/// it does not run.
 pub(super) fn first_target(attempt: &Attempt<'_>) -> Target {
+    let operation = TableOutput::from_spec(attempt.spec).and_then(|table| table.operation);
     Target {
-        files: VacuumRequest::from_spec(attempt.spec).map(|_| NewFiles::default()),
+        files: matches!(operation, Some(Operation::Vacuum | Operation::Restore))
+            .then(NewFiles::default),
         ..Target::default()
     }
 }

@@ -124,7 +124,10 @@ fn list_tables(
 
     let is_last = usize::from(attempt.id.task.round.step) + 1 == attempt.spec.steps.len();
     let mut target = first_target(attempt);
-    if is_last && let Some(load) = load {
+    if is_last
+        && target.files.is_none()
+        && let Some(load) = load
+    {
         keep_new_files(attempt, load, &mut listed)?;
         target = load.target();
         listed.extend(list_rewritten_table(attempt, &target)?);

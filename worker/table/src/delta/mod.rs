@@ -4,5 +4,6 @@
 //! networks hold for every byte.
 
 mod engine;
+mod properties;
 pub(crate) mod read;
 pub(crate) mod write;

@@ -56,7 +56,11 @@ impl Logical {
             _ => &self.layout,
         };
         let definition = target.definition.as_ref();
-        TableLayout::new((output, format), definition, layout, planned).map(Some)
+        let mut table = TableLayout::new((output, format), definition, layout, planned)?;
+        if let Some(replaced) = &target.replaced {
+            table.inherit(planned, replaced)?;
+        }
+        Ok(Some(table))
     }
 
     /// Optimizes `plan`, which is this one or a part of it.

@@ -24,7 +24,9 @@ use crate::plan::logical::{Logical, WrittenTable, description};
 use crate::plan::question::ProgramQuery;
 use crate::plan::session::session;
 use crate::sink::Layout;
-use crate::source::{Extra, PlannedTable, RewrittenTable, Settings, Table};
+use crate::source::{
+    DamageLimit, Extra, PlannedTable, RewrittenTable, Settings, Table, inherit_emptiness,
+};
 use crate::tuning::Tuning;
 
 /// All that a plan depends on, beside the step's parameters.
@@ -64,6 +66,8 @@ pub(crate) struct Script {
     /// A program's question takes the place of statements.
     question: Option<Arc<ProgramQuery>>,
     settings: Settings,
+    /// The value of `--skip-bad-records`.
+    skipped_max: u64,
     pub(crate) text_values: TextValues,
     pub(crate) table: Option<WrittenTable>,
 }
@@ -78,6 +82,7 @@ impl Script {
                 statements: syntax::script(query)?,
                 question: None,
                 settings: Settings::of_sql(query, setting.format, reading),
+                skipped_max: setting.skipped_max,
                 text_values: TextValues::default(),
                 table: WrittenTable::from_parameters(setting.parameters),
             },
@@ -85,6 +90,7 @@ impl Script {
                 statements: Vec::new(),
                 question: Some(asked.clone()),
                 settings: Settings::of_program(reading, asked.question.join().is_some()),
+                skipped_max: 0,
                 text_values: TextValues::default(),
                 table: None,
             },
@@ -97,12 +103,35 @@ impl Script {
             .statements
             .iter()
             .flat_map(|parsed| &parsed.statement.tables);
-        let Some(named) = named.find(|named| named.name == table) else {
-            return Ok(self.settings.clone());
-        };
-        let mut settings = self.settings.with(&named.reader.flags)?;
-        settings.columns = Arc::new(named.reader.columns.clone());
+        let mut settings = self.settings.clone();
+        if let Some(named) = named.find(|named| named.name == table) {
+            settings = settings.with(&named.reader.flags)?;
+            settings.columns = Arc::new(named.reader.columns.clone());
+        }
+        settings.damage_limit = self.damage_limit(table);
         Ok(settings)
+    }
+
+    /// Returns `None` unless the job removes rows.
+    fn damage_limit(&self, table: &str) -> Option<DamageLimit> {
+        let output = &self.table.as_ref()?.output;
+        output.removes_rows().then(|| DamageLimit {
+            skipped_max: self.skipped_max,
+            is_continued: output.reads_only_new(table) && output.reload.is_empty(),
+        })
+    }
+
+    /// Returns true if the job has `--merge-on`.
+    pub(crate) fn merges(&self) -> bool {
+        self.table
+            .as_ref()
+            .is_some_and(|table| table.output.merge.is_some())
+    }
+
+    /// Returns true if the plan must read all records, to count the bad ones.
+    pub(crate) fn counts_bad_records(&self) -> bool {
+        let table = self.table.as_ref();
+        self.skipped_max > 0 && table.is_some_and(|table| table.output.removes_rows())
     }
 
     /// Returns true if its result is the types of a table or a query.
@@ -163,6 +192,7 @@ impl Script {
             statements: vec![parsed],
             question: None,
             settings: self.settings.clone(),
+            skipped_max: 0,
             text_values: TextValues::default(),
             table: None,
         };
@@ -277,11 +307,8 @@ impl Script {
                 .fields()
                 .iter()
                 .map(|field| {
-                    Field::new(
-                        spellings.resolve(field.name()),
-                        field.data_type().clone(),
-                        true,
-                    )
+                    let name = spellings.resolve(field.name());
+                    inherit_emptiness(Field::new(name, field.data_type().clone(), true), field)
                 })
                 .collect();
             let table = EmptyTable::new(Arc::new(Schema::new(spelled)));

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, BooleanArray, RecordBatch, RecordBatchOptions, new_null_array,
+    Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions, new_null_array,
 };
 use datafusion::arrow::compute::prep_null_mask_filter;
 use datafusion::arrow::datatypes::{Field, FieldRef, Fields, Schema, SchemaRef};
@@ -14,6 +14,7 @@ use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::common::cast::as_boolean_array;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result, internal_err, plan_err};
+use datafusion::execution::SessionState;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use datafusion::optimizer::Optimizer;
@@ -21,7 +22,7 @@ use datafusion::optimizer::simplify_expressions::SimplifyExpressions;
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use vivat_shared::shown::{shorten, shown};
 
-use super::subqueries;
+use super::{strict, subqueries};
 use crate::dialect::coercion::coerce;
 use crate::plan::logical::Logical;
 use crate::sink::Unwritable;
@@ -42,10 +43,22 @@ pub(crate) struct Condition {
 
 impl Condition {
     /// `logical` is the query of the matching rows in a table with these columns. `answers` are the
-    /// results of its subqueries.
+    /// results of its subqueries. Fails if the [`strict`] reading refuses the condition.
     pub(super) fn new(logical: &Logical, table: &Schema, answers: &[Vec<u8>]) -> Result<Self> {
-        let state = &logical.state;
+        strict::check(&logical.plan)?;
         let plan = subqueries::with_answers(logical.plan.clone(), answers)?;
+        // A subquery may have given an empty text, which is now a literal.
+        strict::check(&plan)?;
+        Self::from_plan(plan, &logical.state, table)
+    }
+
+    /// Reads the condition as a query does. It is for `optimize`, which removes no rows.
+    pub(super) fn lenient(logical: &Logical, table: &Schema, answers: &[Vec<u8>]) -> Result<Self> {
+        let plan = subqueries::with_answers(logical.plan.clone(), answers)?;
+        Self::from_plan(plan, &logical.state, table)
+    }
+
+    fn from_plan(plan: LogicalPlan, state: &SessionState, table: &Schema) -> Result<Self> {
         if filter(&plan)?.predicate.is_volatile() {
             return plan_err!(
                 "the condition must not be random: choose rows by their values, like id % 10 = 0"
@@ -122,15 +135,10 @@ impl Condition {
         else {
             return Ok(());
         };
-        let (operands, options) = (self.operands(rows)?, FormatOptions::new().with_null("null"));
-        let mut values = Vec::new();
-        for (field, column) in self.used.fields().iter().zip(operands.columns()) {
-            let texts = ArrayFormatter::try_new(column, &options)?;
-            values.push(format!(", with {} = {}", field.name(), texts.value(row)));
+        let mut values = describe_row(self.used.fields(), self.operands(rows)?.columns(), row)?;
+        if !values.is_empty() {
+            values.insert_str(0, ", with ");
         }
-
-        let mut values = shown(&values.concat()).into_owned();
-        shorten(&mut values, ROW_BYTES_MAX);
         Err(Unwritable(format!(
             "the query has a row outside --replace-where{values}: add the condition to the \
              query's `where`, or widen it. Nothing was committed"
@@ -158,6 +166,23 @@ impl Condition {
             &count,
         )?)
     }
+}
+
+/// Returns the values of a row for a message, like `day = 2026-01-31, customer = 7`.
+pub(crate) fn describe_row(
+    fields: &[FieldRef],
+    columns: &[ArrayRef],
+    row: usize,
+) -> Result<String> {
+    let options = FormatOptions::new().with_null("null");
+    let mut values = Vec::new();
+    for (field, column) in fields.iter().zip(columns) {
+        let texts = ArrayFormatter::try_new(column, &options)?;
+        values.push(format!("{} = {}", field.name(), texts.value(row)));
+    }
+    let mut text = shown(&values.join(", ")).into_owned();
+    shorten(&mut text, ROW_BYTES_MAX);
+    Ok(text)
 }
 
 fn filter(plan: &LogicalPlan) -> Result<&Filter> {

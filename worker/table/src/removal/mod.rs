@@ -4,8 +4,10 @@
 //! write the rows that stay into the same partition. So nothing is shuffled, and the attempt that
 //! names a file as removed is the one that has written its other rows.
 
+mod comparisons;
 mod condition;
 mod shares;
+pub(crate) mod strict;
 mod subqueries;
 
 use std::collections::BTreeMap;
@@ -15,13 +17,15 @@ use datafusion::arrow::datatypes::Schema;
 use datafusion::common::utils::get_row_at_idx;
 use datafusion::common::{DataFusionError, HashMap, Result, ScalarValue, plan_err};
 use datafusion::execution::SessionState;
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction_owned;
-use vivat_engine::table_files::{Rewrite, RewriteKind};
+use vivat_engine::table_files::{Merged, Rewrite, RewriteKind};
+use vivat_shared::query::REPLACE_WHERE;
 use vivat_shared::shown::thousands;
 use vivat_shared::table_output::{Operation, TableOutput};
 
-pub(crate) use self::condition::Condition;
-pub(crate) use self::subqueries::answer_subqueries;
+pub(crate) use self::condition::{Condition, describe_row};
+pub(crate) use self::subqueries::{answer_subqueries, check_blanks};
 use crate::delta::read::LoggedFile;
 use crate::delta::write::{columns, reach};
 use crate::dialect::syntax::{self, SqlError};
@@ -38,6 +42,8 @@ const COMPACTED_BYTES_MIN: u64 = 16 << 20;
 const SLOT_SHARE_DIVISOR: u64 = 6;
 /// Opening a file costs about as much as reading so many bytes.
 const OPENING_BYTES: u64 = 64 << 10;
+/// A scan asks for its first bytes when it is made. So many wait for an object store together.
+pub(crate) const SCANS_AT_ONCE: usize = 16;
 /// Every task sends the condition to the commit. For a longer one, any new file may match.
 const REACH_BYTES_MAX: usize = 64 << 10;
 
@@ -53,7 +59,7 @@ pub(crate) enum Work {
 }
 
 impl Work {
-    fn opened(&self) -> &[usize] {
+    pub(crate) fn opened(&self) -> &[usize] {
         match self {
             Self::Drop { .. } => &[],
             Self::Test(file) => std::slice::from_ref(file),
@@ -75,10 +81,9 @@ pub(crate) struct Removal {
 pub(crate) struct OldFiles {
     pub(crate) table: Table,
     pub(crate) logged: Vec<LoggedFile>,
+    pub(crate) sizes: Vec<u64>,
     /// How the rows that stay are written.
     pub(crate) layout: TableLayout,
-    /// The size of the files that tasks open.
-    pub(crate) read_bytes: u64,
     /// The work of each task.
     pub(crate) shares: Vec<Vec<Work>>,
     /// What each task tells the commit, before it has removed anything.
@@ -86,12 +91,12 @@ pub(crate) struct OldFiles {
 }
 
 impl OldFiles {
-    fn plan(
+    /// Returns the table's files without any work, or `None` if the job creates the table.
+    fn open(
         script: &Script,
         plan_inputs: &PlanInputs,
-        condition: &Condition,
-        text: String,
-        state: &SessionState,
+        kind: RewriteKind,
+        condition: String,
     ) -> Result<Option<Self>> {
         let Some(rewritten) = &plan_inputs.rewritten else {
             return Ok(None);
@@ -105,36 +110,105 @@ impl OldFiles {
             Extra::None,
             Arc::new(|_| 1),
         )?;
-
-        let chooser = Chooser {
-            table: &table,
-            rewritten,
-            condition,
-            sizes: rewritten.planned.files().map(|file| file.bytes).collect(),
-        };
-        let (kind, work) = match script.operation() {
-            Some(Operation::Optimize) => (RewriteKind::Optimize, chooser.small_files()?),
-            Some(_) => (RewriteKind::Delete, chooser.matching_files(state)?),
-            None => (RewriteKind::Replace, chooser.matching_files(state)?),
-        };
-
         Ok(Some(Self {
-            read_bytes: work.iter().map(|work| chooser.read_bytes(work)).sum(),
-            shares: chooser.divide(work, plan_inputs),
             layout: layout_of_old_rows(&table, plan_inputs)?.with_views(),
-            logged: rewritten.logged.clone(),
             table,
+            logged: rewritten.logged.clone(),
+            sizes: rewritten.planned.files().map(|file| file.bytes).collect(),
+            shares: Vec::new(),
             report: Rewrite {
                 kind,
                 version: rewritten.version,
-                condition: text,
-                reach: reach(&condition.expression).filter(|json| json.len() <= REACH_BYTES_MAX),
+                condition,
+                reach: None,
                 removed: Vec::new(),
                 deleted_rows: 0,
                 copied_rows: 0,
+                merged: Merged::default(),
             },
         }))
     }
+
+    fn plan(
+        script: &Script,
+        plan_inputs: &PlanInputs,
+        condition: &Condition,
+        text: String,
+        state: &SessionState,
+    ) -> Result<Option<Self>> {
+        let kind = match script.operation() {
+            Some(Operation::Optimize) => RewriteKind::Optimize,
+            Some(_) => RewriteKind::Delete,
+            None => RewriteKind::Replace,
+        };
+        let (Some(mut old), Some(rewritten)) = (
+            Self::open(script, plan_inputs, kind, text)?,
+            &plan_inputs.rewritten,
+        ) else {
+            return Ok(None);
+        };
+
+        let chooser = Chooser {
+            table: &old.table,
+            rewritten,
+            condition,
+            sizes: &old.sizes,
+        };
+        let work = if kind == RewriteKind::Optimize {
+            chooser.small_files()?
+        } else {
+            chooser.matching_files(state)?
+        };
+        old.divide(work, plan_inputs);
+        old.report.reach = bounded_reach(&condition.expression);
+        Ok(Some(old))
+    }
+
+    /// Divides all files among tasks. Only the changes of the merge can tell which ones it needs.
+    pub(crate) fn for_merge(
+        script: &Script,
+        plan_inputs: &PlanInputs,
+        condition: String,
+    ) -> Result<Option<Self>> {
+        let mut old = Self::open(script, plan_inputs, RewriteKind::Merge, condition)?;
+        if let Some(old) = &mut old {
+            old.divide((0..old.logged.len()).map(Work::Test).collect(), plan_inputs);
+        }
+        Ok(old)
+    }
+
+    /// Returns the size of the files that tasks open.
+    pub(crate) fn read_bytes(&self) -> u64 {
+        self.shares
+            .iter()
+            .flatten()
+            .flat_map(Work::opened)
+            .map(|file| self.sizes[*file])
+            .sum()
+    }
+
+    fn divide(&mut self, work: Vec<Work>, plan_inputs: &PlanInputs) {
+        let costs: Vec<_> = work
+            .into_iter()
+            .map(|work| (self.cost(&work), work))
+            .collect();
+        let tasks = plan_inputs
+            .tuning
+            .splits(costs.iter().map(|(cost, _)| cost).sum());
+        self.shares = shares::divide(costs, usize::try_from(tasks).unwrap_or(1));
+    }
+
+    fn cost(&self, work: &Work) -> u64 {
+        work.opened()
+            .iter()
+            .map(|file| self.sizes[*file] + OPENING_BYTES)
+            .sum()
+    }
+}
+
+/// Returns a condition in the form of [`Rewrite::reach`].
+pub(crate) fn bounded_reach(condition: &Expr) -> Option<String> {
+    reach(condition).filter(|json| json.len() <= REACH_BYTES_MAX)
 }
 
 impl Removal {
@@ -148,14 +222,18 @@ impl Removal {
             return Ok(None);
         };
         let (condition, logical) = if let Some(layout) = new_rows {
-            plan_replace_where(script, &text, &layout.schema, plan_inputs).await?
+            plan_flag_condition(script, (REPLACE_WHERE, &text), &layout.schema, plan_inputs).await?
         } else if let Some(definition) = script
             .operation()
             .and(plan_inputs.target.definition.as_ref())
         {
             let logical = script.logical(plan_inputs).await?;
-            let condition =
-                Condition::new(&logical, &columns(definition)?, &plan_inputs.subqueries)?;
+            let (table, answers) = (columns(definition)?, &plan_inputs.subqueries);
+            let condition = if script.operation() == Some(Operation::Optimize) {
+                Condition::lenient(&logical, &table, answers)?
+            } else {
+                Condition::new(&logical, &table, answers)?
+            };
             (condition, logical)
         } else {
             // `explain analyze` runs only the query.
@@ -164,13 +242,6 @@ impl Removal {
 
         let old = OldFiles::plan(script, plan_inputs, &condition, text, &logical.state)?;
         Ok(Some(Self { condition, old }))
-    }
-
-    /// Returns how many tasks it needs.
-    pub(crate) fn tasks(&self) -> u32 {
-        self.old
-            .as_ref()
-            .map_or(1, |old| old.shares.len().try_into().unwrap_or(u32::MAX))
     }
 
     /// Says in one line what it does.
@@ -194,7 +265,7 @@ impl Removal {
             [old.logged.len() as u64, dropped, tested, small, compacted].map(thousands);
         match old.report.kind {
             RewriteKind::Optimize => format!("compact {small} of {all} files into {compacted}"),
-            RewriteKind::Delete | RewriteKind::Replace => {
+            RewriteKind::Delete | RewriteKind::Replace | RewriteKind::Merge => {
                 format!("remove {dropped} of {all} files unread and search {tested} for matches")
             }
         }
@@ -202,9 +273,9 @@ impl Removal {
 }
 
 /// The places in its errors are those of the flag's text, and not of the query.
-async fn plan_replace_where(
+pub(crate) async fn plan_flag_condition(
     script: &Script,
-    text: &str,
+    (flag, text): (&str, &str),
     table: &Schema,
     plan_inputs: &PlanInputs,
 ) -> Result<(Condition, Logical), Unwritable> {
@@ -213,7 +284,7 @@ async fn plan_replace_where(
         .await
         .and_then(|logical| Ok((Condition::new(&logical, table, &[])?, logical)))
         .map_err(|error| SqlError::from_engine(&error, text))
-        .map_err(|error| Unwritable(format!("--replace-where: {error}")))
+        .map_err(|error| Unwritable(format!("--{flag}: {error}")))
 }
 
 fn layout_of_old_rows(table: &Table, plan_inputs: &PlanInputs) -> Result<TableLayout> {
@@ -235,7 +306,7 @@ struct Chooser<'c> {
     table: &'c Table,
     rewritten: &'c RewrittenTable,
     condition: &'c Condition,
-    sizes: Vec<u64>,
+    sizes: &'c [u64],
 }
 
 impl Chooser<'_> {
@@ -295,24 +366,5 @@ impl Chooser<'_> {
             .flat_map(|files| shares::pack(files, bytes_max))
             .map(Work::Compact)
             .collect())
-    }
-
-    fn divide(&self, work: Vec<Work>, plan_inputs: &PlanInputs) -> Vec<Vec<Work>> {
-        let costs: Vec<_> = work
-            .into_iter()
-            .map(|work| (self.cost(&work), work))
-            .collect();
-        let tasks = plan_inputs
-            .tuning
-            .splits(costs.iter().map(|(cost, _)| cost).sum());
-        shares::divide(costs, usize::try_from(tasks).unwrap_or(1))
-    }
-
-    fn read_bytes(&self, work: &Work) -> u64 {
-        work.opened().iter().map(|file| self.sizes[*file]).sum()
-    }
-
-    fn cost(&self, work: &Work) -> u64 {
-        self.read_bytes(work) + OPENING_BYTES * work.opened().len() as u64
     }
 }

@@ -12,7 +12,7 @@ use datafusion::common::{Result, ScalarValue, plan_err};
 use datafusion::logical_expr::{Expr, LogicalPlan, Subquery, lit};
 use datafusion::physical_plan::execute_stream;
 use futures_util::TryStreamExt;
-use vivat_shared::shown::thousands;
+use vivat_shared::shown::{shown, thousands};
 
 use crate::plan::logical::Logical;
 use crate::source::{Access, Scan};
@@ -70,6 +70,29 @@ async fn distinct_values(
         }
     }
     Ok(values.into_iter().collect())
+}
+
+/// Refuses blanks around the values of lists that are read as texts only for this condition.
+///
+/// A query shows ` 42` in such a list as 42. As a text it would match nothing, and `not in` would
+/// remove the row that it was meant to keep.
+pub(crate) fn check_blanks(answers: &[Vec<u8>]) -> Result<()> {
+    for answer in answers {
+        let batch = ipc::decode(answer.clone())?;
+        for row in 0..batch.num_rows() {
+            let value = ScalarValue::try_from_array(batch.column(0), row)?;
+            if let Some(Some(text)) = value.try_as_str()
+                && text.trim_ascii() != text
+            {
+                return plan_err!(
+                    "a subquery gives the text '{}' with blanks around it, so no rows were \
+                     removed: select `trim(cast(COLUMN as text))`",
+                    shown(text)
+                );
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Puts what [`answer_subqueries`] has returned in the place of the subqueries.

@@ -199,7 +199,7 @@ impl Cast<'_> {
 }
 
 /// Says that a table lacks a column of the query.
-pub(super) fn unknown(path: &str) -> String {
+pub(crate) fn unknown(path: &str) -> String {
     format!(
         "the table has no column `{}`: leave it out, rename it, or add --add-columns (to an \
          overwrite, --overwrite-schema)",

@@ -11,6 +11,7 @@ pub(crate) mod preview;
 mod row_groups;
 mod table;
 mod table_layout;
+mod voids;
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use crate::differences::WatchedJson;
 use crate::types::texts::{JsonOfTexts, TRIMMED, query_texts, texts, write_rows};
 use crate::types::{conform, strict_cast};
 
+pub(crate) use self::exact::unknown;
 pub(crate) use self::layout::Layout;
 pub(crate) use self::partitions::{PartitionColumns, Partitioner};
 pub(crate) use self::table::TableSink;

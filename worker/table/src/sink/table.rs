@@ -18,8 +18,8 @@ use parking_lot::Mutex;
 use vivat_engine::table_files::{FileFacts, Header};
 
 use super::partitions::Partitioner;
-use super::table_layout::{Partition, without_views};
-use super::{Layout, ROW_GROUP_BYTES_MAX, Sink, TableLayout};
+use super::table_layout::Partition;
+use super::{Layout, ROW_GROUP_BYTES_MAX, Sink, TableLayout, voids};
 use crate::delta::write::statistics;
 
 /// The part of a slot's memory for waiting rows and unfinished files.
@@ -103,7 +103,7 @@ impl<'l, W: Write> TableSink<'l, W> {
         let stored_columns = layout.stored_columns();
         Ok(Self {
             layout: Cow::Borrowed(layout),
-            stored: Arc::new(without_views(&layout.schema.project(&stored_columns)?)),
+            stored: layout.stored_schema()?,
             stored_columns,
             partitioner: Partitioner::new(layout.partition.clone(), &layout.schema)?,
             files: BTreeMap::new(),
@@ -134,7 +134,10 @@ impl<'l, W: Write> TableSink<'l, W> {
                     self.files.len() < STREAMED_MAX,
                 ),
             };
-            let rows = rows.project(&self.stored_columns)?;
+            let mut rows = rows.project(&self.stored_columns)?;
+            if self.layout.definition.is_some() {
+                rows = voids::stored_rows(rows, self.stored.fields())?;
+            }
             // The columns from an earlier stage share one buffer, which must count only once.
             let bytes = get_record_batch_memory_size(&rows) + COLUMN_BYTES * rows.num_columns();
             file.waiting.push(rows);
@@ -162,7 +165,7 @@ impl<'l, W: Write> TableSink<'l, W> {
             Header::Table(definition.clone()).write(&mut self.out)?;
         }
         self.stored_columns = layout.stored_columns();
-        self.stored = Arc::new(layout.schema.project(&self.stored_columns)?);
+        self.stored = layout.stored_schema()?;
         self.layout = Cow::Owned(layout);
         Ok(())
     }

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, RecordBatch, new_null_array};
+use datafusion::arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, SchemaRef};
 use datafusion::common::Result;
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 use vivat_engine::folders;
 use vivat_engine::table_files::TableDefinition;
-use vivat_shared::details::{AbsentColumn, Detail, Details, ExtraColumn, NewColumn, NewTable};
+use vivat_shared::details::{Detail, Details, ExtraColumn, NewColumn, NewTable};
 use vivat_shared::shown::shown;
 use vivat_shared::table_output::TableOutput;
 use xxhash_rust::xxh3::xxh3_64;
@@ -17,8 +17,9 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::exact::{cast_exact, unknown};
 use super::new_columns::new_fields;
 use super::partitions::PartitionColumns;
-use super::{Layout, Unwritable};
+use super::{Layout, Unwritable, voids};
 use crate::delta::write as delta;
+use crate::source::inherit_emptiness;
 use crate::types::texts::{query_texts, texts};
 use crate::types::{conform, counterpart, is_uuid, map_leaves, sql_name, strict_cast};
 
@@ -45,8 +46,10 @@ pub(crate) struct TableLayout {
     pub(super) partition: PartitionColumns,
     /// `None` unless it is a Delta table.
     pub(super) definition: Option<TableDefinition>,
-    /// The query's columns, if the table takes those that it lacks.
-    offered: Option<Fields>,
+    /// The query's columns.
+    offered: Fields,
+    /// The table takes those of them that it lacks.
+    adds_columns: bool,
 }
 
 /// The place of one partition.
@@ -96,7 +99,9 @@ impl TableLayout {
         };
         // Delta's own conversion names the items of lists as Parquet's standard does.
         let schema = definition.as_ref().map_or(Ok(schema), delta::columns)?;
+        // A merge checks this itself, because its `--delete-where` may read further columns.
         if !output.adds_columns
+            && output.merge.is_none()
             && let Some(extra) = extra_columns(&own, &schema).next()
         {
             return refuse(unknown(extra.name()));
@@ -105,18 +110,39 @@ impl TableLayout {
             format: format.to_owned(),
             cast_to_zone: layout.cast_to_zone.clone(),
             sources: sources(&own, &schema, &partition)?,
-            offered: output.adds_columns.then_some(own),
+            offered: own,
+            adds_columns: output.adds_columns,
             schema: Arc::new(schema),
             partition,
             definition,
         })
     }
 
+    /// Keeps what the query cannot say of the columns that `--overwrite-schema` replaces.
+    pub(crate) fn inherit(&mut self, planned: &Schema, replaced: &TableDefinition) -> Result<()> {
+        let Some(definition) = &mut self.definition else {
+            return Ok(());
+        };
+        let own: Fields = planned
+            .fields()
+            .iter()
+            .zip(self.schema.fields())
+            .map(|(field, column)| Field::clone(field).with_name(column.name()))
+            .collect();
+        delta::inherit(definition, &own, replaced)?;
+        self.schema = Arc::new(delta::columns(definition)?);
+        Ok(())
+    }
+
     /// Returns a layout with more columns, if these rows have the first values for some.
     pub(super) fn widened(&self, batch: &RecordBatch) -> Result<Option<Self>> {
-        let (Some(own), Some(definition)) = (&self.offered, &self.definition) else {
+        if !self.adds_columns {
+            return Ok(None);
+        }
+        let Some(definition) = &self.definition else {
             return Ok(None);
         };
+        let own = &self.offered;
         let new = new_fields(own, batch.columns(), self.schema.fields());
         if new.is_empty() {
             return Ok(None);
@@ -158,36 +184,107 @@ impl TableLayout {
     /// Returns the positions of the columns that are in the files.
     pub(super) fn stored_columns(&self) -> Vec<usize> {
         let all = 0..self.schema.fields().len();
-        all.filter(|at| !self.partition.positions.contains(at))
-            .collect()
+        let mut stored: Vec<usize> = all
+            .filter(|at| !self.partition.positions.contains(at))
+            .collect();
+        if self.definition.is_some() {
+            voids::leave_out(&mut stored, |at| {
+                self.schema.field(*at).data_type().is_null()
+            });
+        }
+        stored
+    }
+
+    /// Returns the columns of the files.
+    pub(super) fn stored_schema(&self) -> Result<SchemaRef> {
+        let mut stored = without_views(&self.schema.project(&self.stored_columns())?);
+        if self.definition.is_some() {
+            stored.fields = voids::stored_fields(stored.fields());
+        }
+        Ok(Arc::new(stored))
     }
 
     /// Returns the rows of the query with the table's columns.
     pub(super) fn convert(&self, batch: &RecordBatch) -> Result<RecordBatch> {
-        let column = |(field, source): (&FieldRef, &Option<usize>)| {
-            let Some(source) = *source else {
-                return Ok(new_null_array(field.data_type(), batch.num_rows()));
-            };
-            let values = batch.column(source);
-            // In release 0.4.0 that cast had no zone, and loads into its tables must go on.
-            let values = &match (values.data_type(), field.data_type()) {
-                (DataType::Timestamp(unit, Some(zone)), DataType::Timestamp(_, None))
-                    if &**zone == "+00:00" && self.cast_to_zone.contains(&source) =>
-                {
-                    strict_cast(values, &DataType::Timestamp(*unit, None))
-                        .map_err(|error| error.to_string())?
-                }
-                _ => values.clone(),
-            };
-            if self.definition.is_some() {
-                cast_exact(values, batch.schema_ref().field(source), field)
-            } else {
-                conform(values, field.data_type(), field.name()).map_err(|error| error.to_string())
-            }
-        };
-        let columns = self.schema.fields().iter().zip(&self.sources).map(column);
-        let columns = columns.collect::<Result<_, _>>().map_err(Unwritable)?;
+        let columns = self
+            .schema
+            .fields()
+            .iter()
+            .zip(&self.sources)
+            .map(|(field, source)| self.convert_column(batch, field, *source))
+            .collect::<Result<_, _>>()
+            .map_err(Unwritable)?;
         Ok(RecordBatch::try_new(self.schema.clone(), columns)?)
+    }
+
+    /// Does the same for some of the columns of [`Self::with_extra_columns`].
+    pub(crate) fn convert_some(&self, batch: &RecordBatch, wanted: &Schema) -> Result<RecordBatch> {
+        let mut columns = Vec::new();
+        for field in wanted.fields() {
+            let source = counterpart(field.name(), self.schema.fields(), &self.offered);
+            columns.push(
+                self.convert_column(batch, field, source)
+                    .map_err(Unwritable)?,
+            );
+        }
+        let rows = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+        Ok(RecordBatch::try_new_with_options(
+            Arc::new(wanted.clone()),
+            columns,
+            &rows,
+        )?)
+    }
+
+    fn convert_column(
+        &self,
+        batch: &RecordBatch,
+        field: &Field,
+        source: Option<usize>,
+    ) -> Result<ArrayRef, String> {
+        let Some(source) = source else {
+            return Ok(new_null_array(field.data_type(), batch.num_rows()));
+        };
+        let values = batch.column(source);
+        // In release 0.4.0 that cast had no zone, and loads into its tables must go on.
+        let values = &match (values.data_type(), field.data_type()) {
+            (DataType::Timestamp(unit, Some(zone)), DataType::Timestamp(_, None))
+                if &**zone == "+00:00" && self.cast_to_zone.contains(&source) =>
+            {
+                strict_cast(values, &DataType::Timestamp(*unit, None))
+                    .map_err(|error| error.to_string())?
+            }
+            _ => values.clone(),
+        };
+        if self.definition.is_some() {
+            cast_exact(values, batch.schema_ref().field(source), field)
+        } else {
+            conform(values, field.data_type(), field.name()).map_err(|error| error.to_string())
+        }
+    }
+
+    /// Returns the table's columns, and then those that only the query has. All may have nulls.
+    pub(crate) fn with_extra_columns(&self) -> Schema {
+        let extra = extra_columns(&self.offered, &self.schema)
+            .map(|field| inherit_emptiness(delta::stored_field(field), field));
+        let fields: Fields = self
+            .schema
+            .fields()
+            .iter()
+            .map(|field| Field::clone(field))
+            .chain(extra)
+            .map(|field| field.with_nullable(true))
+            .collect();
+        Schema::new(fields)
+    }
+
+    /// Returns the table's columns that the query lacks.
+    pub(crate) fn absent_columns(&self) -> impl Iterator<Item = &FieldRef> {
+        self.schema
+            .fields()
+            .iter()
+            .zip(&self.sources)
+            .filter(|(field, source)| source.is_none() && !field.data_type().is_null())
+            .map(|(field, _)| field)
     }
 
     /// Returns the partition of the first of these converted rows.
@@ -233,22 +330,17 @@ impl TableLayout {
         }
     }
 
-    /// Names the columns that the query lacks, and with `is_guessed` the first columns with their
+    /// Names the columns that the table gets, and with `is_guessed` the first columns with their
     /// types.
     pub(crate) fn details(&self, is_guessed: bool) -> Details {
         let fields = self.schema.fields();
-        let mut details: Details = fields
-            .iter()
-            .zip(&self.sources)
-            .filter(|(_, source)| source.is_none())
-            .map(|(field, _)| AbsentColumn {
-                name: field.name().clone(),
-            })
-            .collect();
-        if let Some(own) = &self.offered {
-            details.extend(extra_columns(own, &self.schema).map(|field| ExtraColumn {
-                name: field.name().clone(),
-            }));
+        let mut details = Details::default();
+        if self.adds_columns {
+            details.extend(
+                extra_columns(&self.offered, &self.schema).map(|field| ExtraColumn {
+                    name: field.name().clone(),
+                }),
+            );
         }
 
         if is_guessed && self.definition.is_some() {
@@ -286,7 +378,7 @@ fn delta_folder(name: &str) -> String {
 }
 
 /// Rows wait in memory for their files, and a view would keep the buffers of other rows.
-pub(super) fn without_views(schema: &Schema) -> Schema {
+fn without_views(schema: &Schema) -> Schema {
     Schema::new(map_leaves(
         schema.fields(),
         &mut |_, leaf| match leaf.data_type() {

@@ -17,11 +17,6 @@ const QUIET_MINUTES: u64 = 10;
 
 /// Fails if a file has just been written, and its last line is only the start of a row.
 pub(super) fn check(whole: &WholeFile, format: TableFormat) -> Result<(), EngineError> {
-    let separators: &[u8] = match format {
-        TableFormat::Csv => b",;\t|",
-        TableFormat::Log => b"\"",
-        TableFormat::JsonLines | TableFormat::Parquet | TableFormat::Arrow => return Ok(()),
-    };
     // An object appears only when it is complete.
     let InputOrigin::FileSystem { modified_ns } = whole.file.origin else {
         return Ok(());
@@ -31,14 +26,7 @@ pub(super) fn check(whole: &WholeFile, format: TableFormat) -> Result<(), Engine
         return Ok(());
     }
 
-    let start = whole.file.bytes.saturating_sub(TAIL_BYTES);
-    let tail = whole.bytes(start..whole.file.bytes)?;
-    let lines: Vec<&[u8]> = tail
-        .split(|byte| *byte == b'\n')
-        .skip(usize::from(start > 0))
-        .collect();
-    // Compressed files and UTF-16 have zeros.
-    if tail.contains(&0) || !ends_within_row(&lines, separators) {
+    if !has_half_row(whole, format)? {
         return Ok(());
     }
     let detail = format!(
@@ -46,6 +34,23 @@ pub(super) fn check(whole: &WholeFile, format: TableFormat) -> Result<(), Engine
          when it is complete; if it is, add a line end, or wait {QUIET_MINUTES} minutes"
     );
     Err(no_table(&whole.file.display, detail))
+}
+
+/// Returns true if the last line of a file lacks fields and a line end.
+pub(super) fn has_half_row(whole: &WholeFile, format: TableFormat) -> Result<bool, EngineError> {
+    let separators: &[u8] = match format {
+        TableFormat::Csv => b",;\t|",
+        TableFormat::Log => b"\"",
+        TableFormat::JsonLines | TableFormat::Parquet | TableFormat::Arrow => return Ok(false),
+    };
+    let start = whole.file.bytes.saturating_sub(TAIL_BYTES);
+    let tail = whole.bytes(start..whole.file.bytes)?;
+    let lines: Vec<&[u8]> = tail
+        .split(|byte| *byte == b'\n')
+        .skip(usize::from(start > 0))
+        .collect();
+    // Compressed files and UTF-16 have zeros.
+    Ok(!tail.contains(&0) && ends_within_row(&lines, separators))
 }
 
 /// Returns true if all lines have equally many separators, except that the last has fewer.

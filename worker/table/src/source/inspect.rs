@@ -131,7 +131,8 @@ impl InspectedInput {
 
         // An empty file has no format, and no rows.
         let mut files = input.files;
-        files.retain(|whole| !whole.is_empty());
+        let empty: Vec<_> = files.extract_if(.., |whole| whole.is_empty()).collect();
+        super::damage::check_empty_files(&empty, !files.is_empty(), &settings)?;
         Ok(Self::from_files(name, settings, files))
     }
 
@@ -293,6 +294,19 @@ impl InspectedInput {
             name: guess.name().clone(),
         });
         self.retyped = names.collect();
+    }
+
+    /// Lets a column keep the texts that its files have. Returns true if that changes its type.
+    pub(crate) fn read_as_text(&mut self, column: &str) -> bool {
+        let guessed = self.found.schema.clone();
+        let is_parsed = guessed
+            .field_with_name(column)
+            .is_ok_and(|field| !field.data_type().is_string());
+        if is_parsed {
+            self.declared.push(Field::new(column, DataType::Utf8, true));
+            self.found.declare(&self.declared, self.format);
+        }
+        self.found.schema != guessed
     }
 
     /// Finds where the files of a text can be split, unless that is known.

@@ -100,6 +100,15 @@ impl InspectedInput {
         Err(no_table(file, detail))
     }
 
+    /// Returns a file that lacks a column of other files. In JSON, that is a usual way to say null.
+    pub(crate) fn file_without(&self, column: &str) -> Option<&str> {
+        let name = column.to_lowercase();
+        if self.format == Some(TableFormat::JsonLines) || !self.findings.names().contains(&name) {
+            return None;
+        }
+        self.findings.name_sets.without(&name)
+    }
+
     fn earlier_findings(&self) -> Findings {
         self.earlier
             .as_ref()

@@ -4,6 +4,7 @@
 mod arrow;
 mod column;
 mod csv;
+mod damage;
 mod declared;
 mod delta;
 mod findings;
@@ -53,6 +54,7 @@ use vivat_shared::reading::TableFormat;
 use self::sizes::Sizes;
 use crate::delta::read::{DeltaFacts, LoggedFile};
 
+pub(crate) use self::damage::{DamageLimit, check_skipped_total};
 pub(crate) use self::declared::{DeclaredColumn, advice, misfit};
 pub(crate) use self::delta::Versions;
 pub(crate) use self::findings::Findings;
@@ -68,7 +70,9 @@ pub(crate) use self::scan::{Access, Scan};
 pub(crate) use self::selection::Selection;
 pub(crate) use self::settings::Settings;
 pub(crate) use self::table::Table;
-pub(crate) use self::tags::{Conversion, TextTag, has_no_values, has_tags, json_remark};
+pub(crate) use self::tags::{
+    Conversion, TextTag, has_no_values, has_tags, inherit_emptiness, json_remark,
+};
 pub(crate) use self::thread::on_thread;
 pub(crate) use crate::errors::no_table;
 

@@ -40,6 +40,12 @@ impl NameSets {
         alike.or(self.0.first())
     }
 
+    /// Returns the first file that lacks a name.
+    pub(super) fn without(&self, name: &str) -> Option<&str> {
+        let (_, file) = self.0.iter().find(|(names, _)| !names.contains(name))?;
+        Some(file)
+    }
+
     /// Returns the first file that has none of these names, nor one of the files before it.
     pub(super) fn foreign(&self, mut known: Names) -> Option<&str> {
         for (names, file) in &self.0 {

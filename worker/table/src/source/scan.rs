@@ -63,7 +63,7 @@ impl Named {
 #[derive(Debug, Clone)]
 pub(super) struct Opened {
     pub(super) split: FileSplit,
-    pub(super) options: Arc<super::ColumnOptions>,
+    pub(super) settings: Arc<Settings>,
     pub(super) notes: Arc<Notes>,
     /// Its rows go into the job's counters.
     pub(super) is_counted: bool,
@@ -224,7 +224,7 @@ impl<'p> Scan<'p> {
                 failure,
                 row_count,
                 split,
-                options: named.settings.columns.clone(),
+                settings: named.settings.clone(),
                 notes: access.notes.clone(),
                 is_counted: is_counted && !named.table.is_complete && self.0.limit.is_none(),
             })

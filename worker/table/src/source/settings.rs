@@ -8,7 +8,7 @@ use vivat_engine::{check_log_pattern, knows_encoding};
 use vivat_shared::job::InputFormat;
 use vivat_shared::reading::{PREFIX, Reading, TableFormat};
 
-use super::ColumnOptions;
+use super::{ColumnOptions, DamageLimit};
 
 /// The flags that `read` takes beside `format`.
 const FLAGS: [&str; 9] = [
@@ -60,6 +60,8 @@ pub(crate) struct Settings {
     pub(super) version: Option<u64>,
     /// The query asks for so many commits of a Delta table, instead of its rows.
     pub(super) history: Option<usize>,
+    /// Only a job that removes rows has one.
+    pub(crate) damage_limit: Option<DamageLimit>,
 }
 
 impl Settings {
@@ -84,6 +86,7 @@ impl Settings {
             has_hints: false,
             version: None,
             history: None,
+            damage_limit: None,
         }
     }
 

@@ -100,6 +100,16 @@ pub(super) fn without_values(field: Field) -> Field {
     with_fact(field, EMPTY.to_owned())
 }
 
+/// Marks the copy of a column as having no values, if the original has none. Its type is then only
+/// a placeholder, so a removal may compare it with a number.
+pub(crate) fn inherit_emptiness(copy: Field, original: &Field) -> Field {
+    if has_no_values(original) {
+        without_values(copy)
+    } else {
+        copy
+    }
+}
+
 pub(crate) fn has_no_values(field: &Field) -> bool {
     let is_marked = [EMPTY, UNDECIDED]
         .iter()

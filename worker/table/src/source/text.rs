@@ -24,7 +24,7 @@ use vivat_shared::details::Observations;
 use vivat_shared::reading::TableFormat;
 
 use super::scan::Opened;
-use super::{ROW, count_records, no_table, on_thread};
+use super::{ROW, count_records, damage, no_table, on_thread};
 
 /// A batch ends with this many rows unless the query wants fewer, or with this many bytes.
 const BATCH_ROWS: usize = 8_192;
@@ -183,8 +183,11 @@ impl FileOpener for TextSource {
                 let mut batches = Batches::new(schema, known, split, &mut send);
                 batches.rows_max = source.rows_max;
                 batches.limit = source.limit;
-                batches.options = opened.options.clone();
-                let read = (source.read)(split, &mut batches);
+                batches.options = opened.settings.columns.clone();
+                let read = (source.read)(split, &mut batches).and_then(|sums| {
+                    damage::check_split(split, &sums.counters, &opened.settings)?;
+                    Ok(sums)
+                });
                 if read.is_ok() {
                     notes.guesses.note_read(split);
                 }

@@ -41,6 +41,7 @@ impl Stages {
                 &plan_inputs.target.source,
             ))?,
             whole_plan: hash(&(&tables, plan_inputs.tuning.shape()))?,
+            rewritten: hash(&plan_inputs.rewritten)?,
             tables,
         };
         let mut texts = Vec::new();
@@ -67,9 +68,9 @@ impl Stages {
                 .collect();
             keys.push(hash(&(hashes.common, text, place, read))?);
         }
-        if let Some(rewritten) = &plan_inputs.rewritten {
+        if plan_inputs.rewritten.is_some() {
             let last = keys.last_mut()?;
-            *last = hash(&(*last, rewritten))?;
+            *last = hash(&(*last, hashes.rewritten))?;
         }
         Some(keys)
     }
@@ -86,6 +87,8 @@ struct InputHashes<'p> {
     tables: BTreeMap<&'p str, u64>,
     /// All tables and the tuning, for operators that do not show all that they do.
     whole_plan: u64,
+    /// The version of the table whose files the job rewrites.
+    rewritten: u64,
 }
 
 /// Hashes the description of one stage. Its functions return `None` if they cannot describe it.
@@ -112,7 +115,7 @@ impl StageHasher<'_> {
         self.add(stage.division.explained());
         self.add(stage.division.partitions().unwrap_or(0));
         match &stage.division {
-            Division::None | Division::Slices => {}
+            Division::None | Division::Slices | Division::Chosen(_) => {}
             Division::Hash(keys, _) => keys.iter().for_each(|key| self.expression(key)),
             Division::Samples(ranging) | Division::Ranges(ranging) => {
                 self.add(ranging.count);
@@ -145,6 +148,9 @@ impl StageHasher<'_> {
         ));
         if matches!(role, Role::Source | Role::Undivided) {
             self.add(self.hashes.whole_plan);
+        }
+        if matches!(role, Role::MergePhase { .. }) {
+            self.add(self.hashes.rewritten);
         }
         if let Some(table) = Scan::from_plan(&node.plan).and_then(Scan::table) {
             self.add(self.hashes.tables.get(table.name.as_str())?);

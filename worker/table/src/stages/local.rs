@@ -25,7 +25,7 @@ use super::keys::{KeyTest, in_input_columns};
 use super::leaf::{Leaf, chained, one_batch};
 use super::ranges::{self, Boundaries};
 use super::share::{Share, runs_of};
-use super::{Division, Node, Plan, Role, Stage, Stages, Value, sort};
+use super::{Division, MergeTask, Node, Phase, Plan, Role, Stage, Stages, Value, sort};
 use crate::sink::Partitioner;
 use crate::source::{Access, Scan};
 use crate::trees::RewriteTree;
@@ -65,6 +65,11 @@ impl Local<'_> {
         if stage.root.role == Role::KeySets {
             return self.key_set(&stage.root).await;
         }
+        if let Some(merge) = self.merge_task()
+            && stage.merge_phase() == Some(Phase::NewRows)
+        {
+            return merge.new_rows().await;
+        }
         let mut root = stage.root.clone();
         self.read_keys(&mut root).await?;
         let Share { partitions, reader } = self.share(&root).await?;
@@ -87,10 +92,21 @@ impl Local<'_> {
         }))
     }
 
+    /// Returns `None` unless the job has `--merge-on`.
+    pub(crate) fn merge_task(&self) -> Option<MergeTask<'_>> {
+        let stages = self.stages.merge.as_ref()?;
+        Some(MergeTask {
+            local: self,
+            stages,
+        })
+    }
+
     /// Returns what divides the rows of the task, and into how many partitions.
     pub(crate) async fn divider(&self, stage: &Stage) -> Result<(Divider, Option<usize>)> {
         let divider = match (&stage.division, &stage.boundaries) {
-            (Division::None | Division::Slices | Division::Samples(_), _) => Divider::None,
+            (Division::None | Division::Slices | Division::Samples(_) | Division::Chosen(_), _) => {
+                Divider::None
+            }
             (Division::Hash(keys, _), _) => Divider::Hash(keys.clone()),
             (Division::Buckets(buckets), _) => {
                 let schema = stage.root.plan.schema();
@@ -278,7 +294,11 @@ impl Builder<'_> {
             }
             Role::Merge(stage) => local.merge(plan, stage)?,
             Role::Boundaries(stage) => local.boundaries(stage)?,
-            Role::Ranges { .. } | Role::Slices { .. } | Role::Buckets { .. } | Role::KeySets => {
+            Role::Ranges { .. }
+            | Role::Slices { .. }
+            | Role::Buckets { .. }
+            | Role::KeySets
+            | Role::MergePhase { .. } => {
                 return internal_err!("the task has no share of {:?}", node.role);
             }
             Role::Undivided => self.undivided(plan)?,

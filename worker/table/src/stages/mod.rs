@@ -13,6 +13,7 @@ mod identity;
 mod keys;
 mod leaf;
 mod local;
+mod merge;
 mod node;
 mod outline;
 mod ranges;
@@ -25,7 +26,7 @@ mod twins;
 use std::fmt::Write;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Schema};
+use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::common::Result;
 use datafusion::logical_expr::physical_planning_context::{ScalarSubqueryResults, SubqueryIndex};
 use datafusion::logical_expr::{Expr, LogicalPlan};
@@ -36,15 +37,18 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::buckets::Bucketing;
 use self::cut::Cutter;
 pub(crate) use self::local::Local;
+use self::merge::MergeStages;
+pub(crate) use self::merge::{MergeTask, Phase};
 use self::node::{Node, Role};
 use self::ranges::Ranging;
 use crate::dialect::plans::has_expression;
 use crate::differences::Suspects;
+use crate::merge::Merge;
 use crate::plan::has_volatile_call;
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::usage::is_look;
-use crate::removal::Removal;
+use crate::removal::{OldFiles, Removal};
 use crate::sink::{Layout, TableLayout};
 use crate::tuning::Tuning;
 
@@ -79,6 +83,8 @@ pub(crate) enum Division {
     Samples(Ranging),
     Ranges(Ranging),
     Buckets(Bucketing),
+    /// Into so many partitions, which the stage of a merge chooses itself.
+    Chosen(usize),
 }
 
 impl Division {
@@ -86,7 +92,7 @@ impl Division {
     fn partitions(&self) -> Option<usize> {
         match self {
             Self::None | Self::Samples(_) => None,
-            Self::Hash(_, count) => Some(*count),
+            Self::Hash(_, count) | Self::Chosen(count) => Some(*count),
             Self::Slices => Some(1),
             Self::Ranges(ranging) => Some(ranging.count),
             Self::Buckets(buckets) => Some(buckets.count),
@@ -103,6 +109,7 @@ impl Division {
                     Partitioning::Hash(keys.clone(), *count)
                 )
             }
+            Self::Chosen(count) => format!(", divides its rows into {count} partitions"),
             Self::Samples(_) => ", samples its rows".to_owned(),
             Self::Ranges(ranging) => format!(", divides its rows into {} ranges", ranging.count),
             Self::Buckets(buckets) => {
@@ -161,6 +168,7 @@ pub(crate) struct Stages {
     pub(crate) table: Option<TableLayout>,
     /// What the tasks of the last stage remove from that table.
     pub(crate) removal: Option<Removal>,
+    pub(crate) merge: Option<MergeStages>,
     /// The size of the query's tables.
     input_bytes: u64,
     /// The types of some table come from a sample.
@@ -191,6 +199,18 @@ impl Stages {
                 .with_slices(parts)
         };
         stages.removal = Removal::plan(script, plan_inputs, stages.table.as_ref()).await?;
+        if let Some(table) = &stages.table {
+            if let Some(merge) = Merge::plan(script, plan_inputs, table).await? {
+                stages.merge = Some(MergeStages::append(
+                    merge,
+                    &mut stages.stages,
+                    stages.tuning,
+                )?);
+            }
+            if parts == Parts::Several {
+                buckets::add_stage(&mut stages.stages, table.planned_partition(), stages.tuning);
+            }
+        }
 
         if let Answer::Lines(_) = stages.answer {
             let mut text = new_files(plan_inputs);
@@ -199,6 +219,12 @@ impl Stages {
                     .removal
                     .take()
                     .map(|removal| removal.outline() + "\n"),
+            );
+            text.extend(
+                stages
+                    .merge
+                    .take()
+                    .map(|stages| stages.merge.outline() + "\n"),
             );
             text.extend(script.operation().is_none().then(|| stages.explained()));
             stages.answer = Answer::Lines(text);
@@ -221,6 +247,7 @@ impl Stages {
             },
             table: None,
             removal: None,
+            merge: None,
             input_bytes: 0,
             has_samples: false,
             is_volatile: false,
@@ -248,9 +275,6 @@ impl Stages {
             keys::add_key_filters(&mut cut);
             ranges::add_stages(&mut cut, plan_inputs.tuning);
             keys::add_stages(&mut cut, plan_inputs.tuning);
-            if let Some(table) = stages.table.as_ref().filter(|_| parts == Parts::Several) {
-                buckets::add_stage(&mut cut, table.planned_partition(), plan_inputs.tuning);
-            }
             stages.stages = cut;
             stages
         }))
@@ -301,6 +325,7 @@ impl Stages {
             tuning: plan_inputs.tuning,
             answer,
             removal: None,
+            merge: None,
             input_bytes: plan_inputs.tables.iter().map(|table| table.bytes()).sum(),
             has_samples: plan_inputs.tables.iter().any(|table| !table.is_complete),
             is_volatile,
@@ -311,6 +336,14 @@ impl Stages {
     /// Returns the plan before it was cut.
     pub(crate) fn whole(&self) -> &Plan {
         &self.whole
+    }
+
+    /// Returns the files of the table, if the job may remove some of them.
+    pub(crate) fn old_files(&self) -> Option<&OldFiles> {
+        match &self.merge {
+            Some(stages) => stages.merge.old.as_ref(),
+            None => self.removal.as_ref()?.old.as_ref(),
+        }
     }
 
     /// Returns a stage, and whether it is the last.
@@ -333,10 +366,14 @@ impl Stages {
             .iter()
             .map(|stage| stage.spec(&self.stages, self.tuning))
             .collect();
-        // Each share of a removal needs its task, so masters must not merge them.
-        if let Some(tasks @ 2..) = self.removal.as_ref().map(Removal::tasks)
-            && let Some(last) = specs.last_mut()
-        {
+        let (Some(old), Some(last)) = (self.old_files(), specs.last_mut()) else {
+            return specs;
+        };
+        if let Some(merge) = &self.merge {
+            merge.add_inputs_of_rewrite(&mut last.inputs);
+        }
+        // Each share of the old files needs its task, so masters must not merge them.
+        if let tasks @ 2.. = u32::try_from(old.shares.len()).unwrap_or(u32::MAX) {
             last.tasks_max = last.tasks(self.input_bytes).max(tasks);
             last.merging = None;
         }
@@ -389,6 +426,18 @@ impl Stage {
 
     fn undivided(plan: Plan) -> Self {
         Self::new(Node::leaf(&plan, Role::Undivided))
+    }
+
+    pub(crate) fn schema(&self) -> SchemaRef {
+        self.root.plan.schema()
+    }
+
+    pub(crate) fn merge_phase(&self) -> Option<Phase> {
+        if let Role::MergePhase { phase, .. } = self.root.role {
+            Some(phase)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn tasks_max(&self, tuning: Tuning) -> u32 {

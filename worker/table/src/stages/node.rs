@@ -7,8 +7,8 @@ use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::displayable;
 use vivat_shared::stage::StageInput;
 
-use super::Plan;
 use super::keys::KeyFilter;
+use super::{Phase, Plan};
 use crate::source::Scan;
 
 /// An operator in a stage.
@@ -61,6 +61,8 @@ pub(super) enum Role {
     KeySets,
     /// It reads its share of so many [buckets](super::buckets), each as a partition.
     Buckets { stage: u32, count: usize },
+    /// It is a stage of `--merge-on`. Its children only name the stages that it reads.
+    MergePhase { phase: Phase, tasks: usize },
     /// It is all of the query, as DataFusion would run it.
     Undivided,
 }
@@ -89,6 +91,7 @@ impl Role {
             | Self::Scan { .. }
             | Self::Source
             | Self::KeySets
+            | Self::MergePhase { .. }
             | Self::Undivided => None,
         }
     }
@@ -120,6 +123,7 @@ impl Node {
             Role::Slices { count, .. }
             | Role::Ranges { count, .. }
             | Role::Buckets { count, .. } => count,
+            Role::MergePhase { tasks, .. } => tasks,
             Role::KeySets => self.key_filters.len(),
             Role::Each if let [input] = &self.children[..] => input.partitions(),
             _ => self.plan.properties().partitioning.partition_count(),
@@ -132,6 +136,7 @@ impl Node {
             Role::Each | Role::Interleave => self.children.iter().all(Self::may_merge),
             Role::Broadcast => self.children.iter().skip(1).all(Self::may_merge),
             Role::Partitions(_) => self.plan.properties().output_ordering().is_none(),
+            Role::MergePhase { phase, .. } => phase == Phase::Match,
             _ => false,
         }
     }
@@ -245,6 +250,7 @@ impl Node {
             Role::Buckets { stage, .. } => {
                 writeln!(text, "{indent}its buckets of stage {}", stage + 1)
             }
+            Role::MergePhase { phase, .. } => writeln!(text, "{indent}{phase}"),
             Role::FirstTask => writeln!(text, "{indent}in one task: {own}"),
             _ => writeln!(text, "{indent}{own}"),
         };

@@ -67,6 +67,7 @@ impl Stages {
         let mut stages: Vec<Vec<String>> = self.stages.iter().map(lines).collect();
         if let Some(last) = stages.last_mut() {
             last.extend(self.removal.iter().map(|removal| removal.outline()));
+            last.extend(self.merge.iter().map(|stages| stages.merge.outline()));
             last.push(last_line.to_owned());
         }
 
@@ -88,7 +89,11 @@ fn lines(stage: &Stage) -> Vec<String> {
             lines.push(format!("partition by {}", buckets.columns.names.join(", ")));
         }
         Division::Samples(_) => lines.push("sample the keys of a sort".to_owned()),
-        Division::None | Division::Hash(..) | Division::Slices | Division::Ranges(_) => {}
+        Division::None
+        | Division::Hash(..)
+        | Division::Slices
+        | Division::Ranges(_)
+        | Division::Chosen(_) => {}
     }
     for line in &mut lines {
         *line = shown(line).into_owned();
@@ -105,6 +110,7 @@ fn add_node(node: &Node, lines: &mut Vec<String>) {
         add_node(child, lines);
     }
     match node.role {
+        Role::MergePhase { phase, .. } => lines.push(phase.to_string()),
         Role::KeySets => lines.push("collect the keys of a join".to_owned()),
         Role::Boundaries(_) => lines.push("choose the ranges of a sort".to_owned()),
         Role::Merge(_) | Role::Ranges { .. } => lines.extend(describe(&node.plan)),

@@ -133,7 +133,7 @@ impl Local<'_> {
     }
 
     /// Returns the entries of some partitions, for each part of a stage.
-    async fn indexes(&self, stage: u32, wanted: Range<usize>) -> Result<Vec<Index>> {
+    pub(super) async fn indexes(&self, stage: u32, wanted: Range<usize>) -> Result<Vec<Index>> {
         self.fetcher
             .indexes(self.parts(stage)?, self.partitions_of(stage)?, wanted)
             .await

@@ -167,6 +167,7 @@ fn with_runtime<T: Send>(
         parameters: &parameters,
         scratch: Path::new(""),
         memory_bytes: 0,
+        skipped_max: 0,
         cancel: &cancel,
     };
     thread::scope(|scope| TaskRuntime::start(scope, (setting, ""), work)?.join())

@@ -11,6 +11,7 @@ pub(crate) mod program;
 mod rewrite;
 mod runtime;
 pub(crate) mod sample;
+mod stored_plan;
 mod survey;
 
 use std::sync::Arc;
@@ -34,7 +35,7 @@ use crate::plan::session;
 use crate::sink::{Layout, Pieces, Sink, TableLayout, TableSink, Unwritable};
 use crate::source::{Access, Refusal};
 use crate::stages::exchange::{Fetcher, Writer};
-use crate::stages::{Answer, Local, ONE_TASK, Parts, Stages};
+use crate::stages::{Answer, Local, ONE_TASK, Parts, Phase, Stage, Stages};
 use crate::task::runtime::{TaskRuntime, is_disk_full};
 use crate::tuning::MemoryStrategy;
 
@@ -137,47 +138,40 @@ impl Task<'_> {
         let given = self.given;
         let unknown = || DataFusionError::Internal("the plan has no such stage".to_owned());
         let (stage, is_last) = self.stages.get(given.stage).ok_or_else(unknown)?;
-        match &self.stages.answer {
-            Answer::Lines(text) => return self.write_lines(text.lines()),
-            Answer::Nothing => return self.rewrite(&access, monitor).await,
-            Answer::Rows(_) | Answer::Analysis => {}
-        }
-        let tasks = given.tasks.min(stage.tasks_max(self.stages.tuning));
-        if let Some(table) = self.stages.table.as_ref().filter(|_| is_last) {
-            self.rewrite(&access, monitor).await?;
-            // The old files may need more tasks than the query.
-            if given.task >= tasks {
-                let mut sink =
-                    TableSink::new(table, given.setting.memory_bytes, self.out.buffered())?;
-                return sink.end_files().map(|()| 0);
-            }
-        }
-
-        let context = self.context()?;
-        let written = &given.written;
         let local = Local {
             stages: self.stages,
             fetcher: Fetcher::new(access.clone(), given.setting.memory_bytes),
             access,
-            context: context.clone(),
+            context: self.context()?,
             memory_bytes: given.setting.memory_bytes,
             task: given.task,
-            tasks,
-            written,
+            tasks: given.tasks.min(stage.tasks_max(self.stages.tuning)),
+            written: &given.written,
             watch: &|operator| monitor.watch(operator),
         };
-        let plan = local.plan(stage).await?;
-        if let Some(table) = self.stages.table.as_ref().filter(|_| is_last) {
-            return self.write_table(table, &plan, &context).await;
+        match &self.stages.answer {
+            Answer::Lines(text) => return self.write_lines(text.lines()),
+            Answer::Nothing => return self.rewrite(&local, monitor).await,
+            Answer::Rows(_) | Answer::Analysis => {}
         }
-        let batches = plan.execute(0, context)?;
         if !is_last {
-            let how = (given.compression, given.setting.memory_bytes);
-            let divider = local.divider(stage).await?;
-            let mut writer = Writer::new(self.out.buffered(), plan.schema(), divider, how);
-            let rows = each_batch(batches, |batch| writer.write(batch)).await?;
-            return writer.finish().map(|()| rows);
+            return self.write_for_next_stage(&local, stage).await;
         }
+        if let Some(table) = &self.stages.table {
+            self.rewrite(&local, monitor).await?;
+            // The old files may need more tasks than the query.
+            if given.task >= local.tasks {
+                let mut sink =
+                    TableSink::new(table, given.setting.memory_bytes, self.out.buffered())?;
+                return sink.end_files().map(|()| 0);
+            }
+            return self
+                .write_table(table, &local.plan(stage).await?, &local.context)
+                .await;
+        }
+
+        let plan = local.plan(stage).await?;
+        let batches = plan.execute(0, local.context.clone())?;
         let Answer::Rows(layout) = &self.stages.answer else {
             let batches: Vec<RecordBatch> = batches.try_collect().await?;
             let plans = batches
@@ -200,25 +194,48 @@ impl Task<'_> {
         sink.finish().map(|_| rows)
     }
 
-    /// Does the task's share of the job's removal. Returns how many old rows it has written again.
-    async fn rewrite(&self, access: &Access, monitor: &Arc<Monitor>) -> Result<u64> {
-        if let Some(removal) = &self.stages.removal
-            && let Some(old) = &removal.old
-            && let Some(share) = old.shares.get(self.given.task as usize)
+    async fn write_for_next_stage(&self, local: &Local<'_>, stage: &Stage) -> Result<u64> {
+        let how = (self.given.compression, local.memory_bytes);
+        if let Some(merge) = local.merge_task()
+            && let Some(phase @ (Phase::ChangeKeys | Phase::OldKeys | Phase::Match)) =
+                stage.merge_phase()
         {
-            let rewriter = Rewriter {
-                condition: &removal.condition,
-                old,
-                access,
-                monitor,
-                context: self.context()?,
-                memory_bytes: self.given.setting.memory_bytes,
-                out: &self.out,
-                report: old.report.clone(),
-            };
-            return rewriter.run(share).await;
+            let divider = local.divider(stage).await?;
+            let mut writer = Writer::new(self.out.buffered(), stage.schema(), divider, how);
+            let rows = merge.run(phase, &mut writer).await?;
+            return writer.finish().map(|()| rows);
         }
-        Ok(0)
+
+        let plan = local.plan(stage).await?;
+        let batches = plan.execute(0, local.context.clone())?;
+        let divider = local.divider(stage).await?;
+        let mut writer = Writer::new(self.out.buffered(), plan.schema(), divider, how);
+        let rows = each_batch(batches, |batch| writer.write(batch)).await?;
+        writer.finish().map(|()| rows)
+    }
+
+    /// Does the task's share of the job's removal. Returns how many old rows it has written again.
+    async fn rewrite(&self, local: &Local<'_>, monitor: &Arc<Monitor>) -> Result<u64> {
+        let Some(old) = self.stages.old_files() else {
+            return Ok(0);
+        };
+        let Some(share) = old.shares.get(local.task as usize) else {
+            return Ok(0);
+        };
+        let rewriter = Rewriter {
+            old,
+            access: &local.access,
+            monitor,
+            context: local.context.clone(),
+            memory_bytes: local.memory_bytes,
+            out: &self.out,
+            report: old.report.clone(),
+        };
+        match (&self.stages.removal, local.merge_task()) {
+            (Some(removal), _) => rewriter.run(share, &removal.condition).await,
+            (None, Some(merge)) => rewriter.run_merge(&merge).await,
+            (None, None) => Ok(0),
+        }
     }
 
     /// Writes the task's files. No partition of the table is in two of the plan's partitions.

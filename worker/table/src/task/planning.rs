@@ -1,59 +1,33 @@
-//! The plan attempt of a query, and the plan that it stores.
+//! The plan attempt of a query.
 
 use datafusion::arrow::datatypes::Schema;
-use serde::{Deserialize, Serialize};
 use vivat_engine::{EngineError, PlanReport, PlanTask, Target, WholeInput};
 use vivat_shared::attempt::counters::MAP_INPUT_BYTES;
-use vivat_shared::details::{Details, Observations, TerminalResult, WidenedColumn};
+use vivat_shared::details::{AbsentColumn, Details, Observations, TerminalResult, WidenedColumn};
+use vivat_shared::table_output::Operation;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::doubts::{Doubts, is_wrong_name};
 use super::load::{LoadPlan, unknown_column};
+use super::stored_plan::StoredPlan;
 use super::survey::{Surveyor, Unplanned};
 use crate::delta;
 use crate::dialect::syntax::{SqlError, TARGET};
 use crate::dialect::text_values::TextUses;
 use crate::differences::forget_notes;
 use crate::lineage::passed_on;
+use crate::merge::check_columns_of_files;
+use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::usage::{UsedColumns, is_look};
-use crate::removal::answer_subqueries;
+use crate::removal::{answer_subqueries, check_blanks, strict};
 use crate::sink::Unwritable;
-use crate::source::{Access, InspectedInput, RewrittenTable, Selection, Versions};
+use crate::source::{
+    Access, InspectedInput, RewrittenTable, Selection, Versions, check_skipped_total,
+};
 use crate::stages::{Parts, Stages};
-use crate::stored;
 use crate::task::runtime::TaskRuntime;
 use crate::tuning::{PlanContext, Tuning};
-
-/// What every task gets.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct StoredPlan {
-    pub(crate) plan_inputs: PlanInputs,
-    /// See [`Stages::digest`].
-    pub(crate) digest: u64,
-}
-
-impl StoredPlan {
-    fn encode(&self) -> Result<Vec<u8>, EngineError> {
-        let added: Vec<_> = self
-            .plan_inputs
-            .tables
-            .iter()
-            .map(|table| (table.samples(), table.may_guess))
-            .collect();
-        stored::encode(&(self, added))
-    }
-
-    /// Returns `None` if another version has stored it.
-    pub(crate) fn decode(packed: &[u8]) -> Option<Self> {
-        let (mut stored, added): (Self, Vec<_>) = stored::decode(packed)?;
-        for (table, (samples, may_guess)) in stored.plan_inputs.tables.iter_mut().zip(added) {
-            table.set_samples(samples);
-            table.may_guess = may_guess;
-        }
-        Some(stored)
-    }
-}
 
 /// What the step's parameters ask of a plan.
 pub(crate) struct PlanRequest {
@@ -119,12 +93,15 @@ pub(super) fn plan(
     };
     // The plan runs the subqueries of a condition itself, so no task would check their types.
     planner.doubts.doubts_all |= script.operation().is_some();
+    planner.doubts.doubts_all |= script.counts_bad_records();
     let absent_keys = planner.check_source()?;
     if task.target.definition.is_some() && planner.tables.iter().any(InspectedInput::is_text) {
         let guessed = planner.inputs()?;
         declare_types(script, &mut planner.tables, &guessed, runtime)?;
     }
+    planner.check_files_of_merge()?;
     let (plan_inputs, stages) = planner.plan(wanted.parts)?;
+    planner.check_query_of_merge()?;
     let mut report = planner.report(plan_inputs, &stages)?;
     report.details.extend(versions.chosen);
     if let Some(load) = planner.load()? {
@@ -176,12 +153,14 @@ impl Planner<'_> {
             if self.read_doubted_columns()? {
                 continue;
             }
+            check_skipped_total(&self.tables)?;
             self.cut()?;
+            let has_retyped = self.retype_lists()?;
             forget_notes();
 
             let inputs = PlanInputs {
                 rewritten: self.rewritten.clone(),
-                subqueries: self.subqueries()?,
+                subqueries: self.subqueries(has_retyped)?,
                 ..self.inputs()?
             };
             match self
@@ -211,7 +190,7 @@ impl Planner<'_> {
     }
 
     /// See [`PlanInputs::subqueries`].
-    fn subqueries(&self) -> Result<Vec<Vec<u8>>, EngineError> {
+    fn subqueries(&self, has_retyped: bool) -> Result<Vec<Vec<u8>>, EngineError> {
         if self.script.operation().is_none() {
             return Ok(Vec::new());
         }
@@ -229,12 +208,64 @@ impl Planner<'_> {
         let access = Access::from_files(self.tables.iter().flat_map(InspectedInput::files));
         runtime
             .wait(answer_subqueries(&logical, &access))?
+            .and_then(|answers| {
+                if has_retyped {
+                    check_blanks(&answers)?;
+                }
+                Ok(answers)
+            })
             .map_err(|error| {
                 access
                     .notes
                     .behind(&error)
                     .unwrap_or_else(|| runtime.error(&error))
             })
+    }
+
+    /// Lets `delete` and a merge read as texts the lists that they match with texts. Returns true
+    /// if it has changed a type. Each turn but the last makes a text of one more column.
+    fn retype_lists(&mut self) -> Result<bool, EngineError> {
+        if self.script.operation() != Some(Operation::Delete) && !self.script.merges() {
+            return Ok(false);
+        }
+        let mut has_changed = false;
+        while let Some(logical) = self.logical()?
+            && strict::read_lists_as_texts(logical.query(), &mut self.tables)
+                .map_err(|error| self.runtime.error(&error))?
+        {
+            has_changed = true;
+        }
+        Ok(has_changed)
+    }
+
+    /// Returns `None` if the statement has a mistake. The plan of its stages then reports that.
+    fn logical(&self) -> Result<Option<Logical>, EngineError> {
+        Ok(self
+            .runtime
+            .plan(self.script.logical(&self.inputs()?))?
+            .ok())
+    }
+
+    fn check_files_of_merge(&self) -> Result<(), EngineError> {
+        if self.script.merges()
+            && let Some(definition) = &self.task.target.definition
+            && let Some(logical) = self.logical()?
+        {
+            let table = delta::write::columns(definition)
+                .map_err(|error| self.runtime.error(&error.into()))?;
+            check_columns_of_files(logical.query(), &table, &self.tables)?;
+        }
+        Ok(())
+    }
+
+    /// The query of a merge chooses the rows that go, so it is read like the condition of `delete`.
+    fn check_query_of_merge(&self) -> Result<(), EngineError> {
+        if self.script.merges()
+            && let Some(logical) = self.logical()?
+        {
+            strict::check(logical.query()).map_err(|error| self.runtime.error(&error))?;
+        }
+        Ok(())
     }
 
     /// Returns `None` unless the query reads the source of a load.
@@ -369,7 +400,7 @@ impl Planner<'_> {
         if let Some(removal) = &stages.removal
             && let Some(old) = &removal.old
         {
-            observed.count(&[(MAP_INPUT_BYTES.to_owned(), old.read_bytes)].into());
+            observed.count(&[(MAP_INPUT_BYTES.to_owned(), old.read_bytes())].into());
         }
         let details = &mut observed.details;
         details.extend(self.script.text_values.uses().remarks);
@@ -383,6 +414,13 @@ impl Planner<'_> {
             details.add(&TableRemark::new(Topic::FirstRecords, "", ["", ""]));
         }
 
+        if let Some(stages) = &stages.merge {
+            details.extend(stages.merge.unstored.iter().cloned());
+        } else if let Some(table) = &stages.table {
+            details.extend(table.absent_columns().map(|field| AbsentColumn {
+                name: field.name().clone(),
+            }));
+        }
         if let Some(table) = &stages.table {
             let is_guessed = plan_inputs.target.definition.is_none()
                 && self

@@ -19,9 +19,10 @@ use vivat_programs::{
 use vivat_shared::attempt::{PartOutput, counters};
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::query::{
-    ADD_COLUMNS, APPEND, DRY_RUN, EXPLAIN_INTO, INPUT, JOINED_PARTS, KEY_ORDER, ONLY_NEW,
-    OPERATION, OVERWRITE_SCHEMA, PARTITION_BY, PARTITIONS, PARTS, PARTS_FORMAT, PARTS_FORMATS,
-    PROGRAM, QUERY, RELOAD, REPLACE_WHERE, RETAIN_HOURS, SINGLE_WRITER, TABLES, TASKS_MAX, YES,
+    ADD_COLUMNS, APPEND, DELETE_WHERE, DRY_RUN, EXPLAIN_INTO, INPUT, JOINED_PARTS, KEY_ORDER,
+    MERGE_ON, NEWEST_BY, ONLY_NEW, OPERATION, OVERWRITE_SCHEMA, PARTITION_BY, PARTITIONS, PARTS,
+    PARTS_FORMAT, PARTS_FORMATS, PROGRAM, QUERY, RELOAD, REPLACE_WHERE, RESTORE_TIME_MS,
+    RESTORE_VERSION, RETAIN_HOURS, SINGLE_WRITER, TABLES, TASKS_MAX, YES,
 };
 use vivat_shared::stage::{PART_SUFFIX, ReplanReason, is_suffix};
 use vivat_shared::table_output::TableOutput;
@@ -33,9 +34,10 @@ use crate::plan::question::ProgramQuery;
 use crate::plan::script::{Request, Script};
 use crate::sink::Pieces;
 use crate::stages::{Parts, Stages};
-use crate::task::planning::{self, PlanRequest, StoredPlan};
+use crate::task::planning::{self, PlanRequest};
 use crate::task::process::Isolated;
 use crate::task::runtime::TaskRuntime;
+use crate::task::stored_plan::StoredPlan;
 use crate::task::{Ended, Task, survey};
 
 /// How many pieces of a part may wait for the slot's thread.
@@ -93,6 +95,18 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
             "a condition: the query's rows replace those of the Delta table that match it",
         ),
         text(
+            MERGE_ON,
+            "columns, with commas between them: a row replaces those with the same values",
+        ),
+        text(
+            NEWEST_BY,
+            "for a merge: the column whose greatest value wins among the rows of a key",
+        ),
+        text(
+            DELETE_WHERE,
+            "for a merge: a row that matches this condition only removes its key",
+        ),
+        text(
             RELOAD,
             "inputs, one on each line: their loaded files count as new",
         ),
@@ -119,7 +133,22 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
             "for a vacuum: the hours whose versions stay; -1 leaves it to the table",
         )
         .or("-1"),
-        flag(DRY_RUN, "for a vacuum: only tell what it would delete"),
+        integer(
+            RESTORE_VERSION,
+            -1..=i64::MAX,
+            "for a restore: the version; -1 for none",
+        )
+        .or("-1"),
+        integer(
+            RESTORE_TIME_MS,
+            -1..=i64::MAX,
+            "for a restore: the time of the version, in milliseconds since 1970; -1 for none",
+        )
+        .or("-1"),
+        flag(
+            DRY_RUN,
+            "for a vacuum or a restore: only tell what it would do",
+        ),
         text(
             EXPLAIN_INTO,
             "for `explain`: the absolute path or URL to which the query would write its table",
@@ -300,6 +329,10 @@ fn check_removal(
             "run `delete` and `optimize` with `vivat sql`".to_owned(),
         ));
     }
+    table
+        .and_then(|table| table.merge.as_ref()?.delete_where.as_deref())
+        .map_or(Ok(()), syntax::check_condition)
+        .map_err(|error| (DELETE_WHERE, error.to_string()))?;
     table
         .and_then(|table| table.replace_where.as_deref())
         .map_or(Ok(()), syntax::check_condition)

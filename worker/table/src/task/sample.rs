@@ -49,6 +49,7 @@ pub fn sample_delta(listed: Vec<WholeFile>, path: &Path) -> Result<DeltaTotals, 
         parameters: &parameters,
         scratch: path,
         memory_bytes: 0,
+        skipped_max: 0,
         cancel: &cancel,
     };
     let work = |runtime: &TaskRuntime<'_>| {

@@ -236,6 +236,7 @@ impl Files {
             parameters,
             scratch: self.dir.path(),
             memory_bytes: self.memory_bytes,
+            skipped_max: 0,
             cancel: &self.cancel,
         };
         self.ran.take();

@@ -73,7 +73,14 @@ impl DeltaTable {
         if !log.is_checkpoint_due() {
             return Ok(());
         }
-        log.refresh()?;
+        match log.refresh()? {
+            Some(version) => self.write_checkpoint(log, version),
+            None => Ok(()),
+        }
+    }
+
+    /// Writes the checkpoint of a version that `log` has read, unless it has one.
+    pub(super) fn write_checkpoint(&self, log: &dyn DeltaLog, version: u64) -> io::Result<()> {
         let notes = self.store.list(PENDING_FOLDER, "")?;
         let mut filter = TransactionFilter {
             unfinished: notes
@@ -90,7 +97,7 @@ impl DeltaTable {
                 .min(clock_ms()),
             jobs_seen: 0,
         };
-        log.checkpoint(&mut |transaction| filter.keeps(transaction))
+        log.checkpoint(version, &mut |transaction| filter.keeps(transaction))
     }
 
     /// Returns true if the job may still commit. Then a log that was read before this call has

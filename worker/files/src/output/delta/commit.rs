@@ -16,31 +16,34 @@ use std::time::Duration;
 use std::{io, thread};
 
 use serde::Deserialize;
-use vivat_engine::delta_log::{self, AddedFile, Commit, DeltaLog, Removes, RivalChange};
+use vivat_engine::delta_log::{self, AddedFile, Commit, DeltaLog, Removes};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::delta::commit_name;
 use vivat_shared::details::{
     Details, DroppedPartitions, LoadStart, StaleLedger, StaleReason, TableCommit,
 };
 use vivat_shared::query::{PROGRAM, RELOAD};
 use vivat_shared::shown::{shown, thousands};
 
-use super::checkpoint::JOB_AGE_MS_MAX;
 use super::conflict::Conflict;
 use super::ledger::{self, Ledger};
 use super::writer::Writer;
 use super::{DeltaTable, Exclusion, IfExists, PENDING_FOLDER};
 use crate::output::AcceptedTask;
 use crate::output::faults::point;
-use crate::output::gate::may_take_effect;
 use crate::output::table_files::{check_partitions, join_journals};
 use crate::output::tag::JOURNAL_SUFFIX;
 use crate::results::Journal;
 
 /// How often other writers may take the next version before an attempt fails.
-const RACES_MAX: u64 = 50;
+pub(super) const RACES_MAX: u64 = 50;
 /// After each lost race, the longest pause grows by this much.
 const PAUSE_STEP_MS: u64 = 10;
+
+/// Waits for a random time, so that the same writers do not collide again.
+pub(super) fn pause_after(race: u64) {
+    let pause_ms = rand::random_range(0..=race * PAUSE_STEP_MS);
+    thread::sleep(Duration::from_millis(pause_ms));
+}
 
 /// How an attempt to commit has ended.
 #[derive(Debug)]
@@ -131,9 +134,7 @@ impl DeltaTable {
             let version = log.refresh().map_err(failed)?;
             let found = log.transaction(&self.application()).map_err(failed)?;
             if found.is_some_and(|found| found > commits) {
-                self.store.sync_log().map_err(failed)?;
-                self.sweep(Vec::new());
-                return Ok(CommitEnd::Done(Details::default()));
+                return self.finish_earlier(version, staged.ok()).map_err(failed);
             }
             self.gate.set_doubt(false);
             if staged.is_ok() && !self.has_first_plan().map_err(failed)? {
@@ -146,9 +147,9 @@ impl DeltaTable {
             let staged = staged.as_ref().map_err(FailureCause::clone)?;
             if staged.changes_nothing() {
                 // The notes stay, because no transaction id would tell a second attempt of this.
-                return Ok(CommitEnd::Done(Details::from_iter(
-                    [TableCommit::default()],
-                )));
+                return Ok(CommitEnd::Done(Details::from_iter([
+                    self.summary(&staged.commit, None)
+                ])));
             }
             if let Some(conflict) = self
                 .find_conflict(log.as_ref(), &staged.commit)
@@ -173,7 +174,7 @@ impl DeltaTable {
             }
 
             // Counting reads the checkpoint, which would make the job lose the next race, too.
-            if race == 0 && self.if_exists == IfExists::Append {
+            if race == 0 && (self.if_exists == IfExists::Append || self.merges()) {
                 small_files = self.small_files(log.as_ref());
             }
             let mut details = self
@@ -186,11 +187,25 @@ impl DeltaTable {
                 details.extend(small_files);
                 return Ok(CommitEnd::Done(details));
             }
-            let pause_ms = rand::random_range(0..=race * PAUSE_STEP_MS);
-            thread::sleep(Duration::from_millis(pause_ms));
+            pause_after(race);
         }
         let problem = format!("other writers were faster {RACES_MAX} times");
         Err(failed(io::Error::other(problem)))
+    }
+
+    /// Ends a job that an earlier attempt has committed. Unless that one has deleted the journals,
+    /// the job can still say what it has removed.
+    fn finish_earlier(&self, newest: Option<u64>, staged: Option<Staged>) -> io::Result<CommitEnd> {
+        self.store.sync_log()?;
+        let mut details = Details::default();
+        if let (Some(newest), Some(Staged { commit, .. })) = (newest, staged)
+            && (commit.rewrite().is_some() || self.merges())
+            && let Some(version) = self.own_version(newest)?
+        {
+            details.add(&self.summary(&commit, Some(version)));
+        }
+        self.sweep(Vec::new());
+        Ok(CommitEnd::Done(details))
     }
 
     /// Reads what the plan and the tasks have left, and checks that their files are there.
@@ -291,24 +306,11 @@ impl DeltaTable {
         })
     }
 
-    /// Returns the ledgers that only the parent of this one has needed. A rival's plan may still be
-    /// reading the parent's chain, so that stays.
-    fn replaced_ledgers(&self, own: &Ledger) -> Vec<String> {
-        let parent = own
-            .parent()
-            .and_then(|id| Ledger::read(self.store.as_ref(), id).ok()?);
-        parent
-            .into_iter()
-            .flat_map(|parent| parent.earlier)
-            .filter(|id| !own.earlier.contains(id))
-            .map(ledger::name)
-            .collect()
-    }
-
     fn give_up(&self, conflict: Conflict, staged: &Staged) -> Result<CommitEnd, FailureCause> {
         let cause = FailureCause::table_changed(&self.display, conflict.text());
-        if self.if_exists == IfExists::Append && conflict == Conflict::Rival(RivalChange::Rows) {
-            // The next plan's commit deletes these files, as those of rejected attempts.
+        if self.plans_again_after(conflict) {
+            // The next plan's commit deletes these files, as those of rejected attempts. If it has
+            // nothing to commit, they stay until a vacuum.
             return Ok(CommitEnd::Outdated(cause));
         }
         if conflict.is_final() {
@@ -327,7 +329,7 @@ impl DeltaTable {
             .rewrite()
             .map_or(0, |rewrite| rewrite.deleted_rows);
         let added = staged.commit.new_rows;
-        if self.output.reload.is_empty() || self.output.is_confirmed {
+        if self.output.reload.is_empty() || self.merges() || self.output.is_confirmed {
             return Ok(());
         }
         let doubt = if removed > added {
@@ -358,13 +360,10 @@ impl DeltaTable {
         staged: &Staged,
     ) -> io::Result<Details> {
         let (commit, version) = (&staged.commit, latest.map_or(0, |latest| latest + 1));
-        let mut details = Details::from_iter(commit.rewrite().map(|rewrite| TableCommit {
-            version: Some(version),
-            removed_rows: rewrite.deleted_rows,
-            added_rows: commit.new_rows,
-            removed_files: HashSet::<&String>::from_iter(&rewrite.removed).len() as u64,
-            added_files: commit.files.len() as u64,
-        }));
+        let mut details = Details::default();
+        if commit.rewrite().is_some() || self.merges() {
+            details.add(&self.summary(commit, Some(version)));
+        }
         let Some(mut before) = log.definition() else {
             return Ok(details);
         };
@@ -389,6 +388,24 @@ impl DeltaTable {
         Ok(details)
     }
 
+    /// Counts the rows and files that a commit adds and removes.
+    fn summary(&self, commit: &Commit, version: Option<u64>) -> TableCommit {
+        let mut summary = TableCommit {
+            version,
+            added_rows: commit.new_rows,
+            added_files: commit.files.len() as u64,
+            replaced_rows: self.merges().then_some(0),
+            ..TableCommit::default()
+        };
+        if let Some(rewrite) = commit.rewrite() {
+            summary.removed_rows = rewrite.deleted_rows;
+            summary.removed_files = HashSet::<&String>::from_iter(&rewrite.removed).len() as u64;
+            summary.replaced_rows = self.merges().then_some(rewrite.merged.replaced_rows);
+            summary.late_keys = rewrite.merged.late_keys;
+        }
+        summary
+    }
+
     /// Tries to write the next version, and then cleans up. Returns false if that is taken.
     fn publish(
         &self,
@@ -408,35 +425,9 @@ impl DeltaTable {
             transactions.push((ledger::APPLICATION.to_owned(), id));
         }
 
-        point("version-write")?;
-        self.pass_gate_unless_guarded(writer)?;
-        // If the version is taken, that may be by a try of this request whose answer was lost.
-        self.gate.set_doubt(true);
-        let has_won = log
-            .commit(&staged.commit, &transactions)
-            .inspect_err(|error| self.gate.set_doubt(self.may_exist(writer.version, error)))?;
-        if !has_won || self.retract_if_cleaned(log, writer.version, commits)? {
-            return Ok(false);
-        }
-        if let Err(error) = self.record_commit(writer) {
-            tracing::warn!(output = self.display, error = %error, "cannot record the writer");
-        }
-        point("checkpoint-write")?;
-        if let Err(error) = self.checkpoint(log) {
-            // The rows are committed, and the next commit tries again.
-            tracing::warn!(output = self.display, error = %error, "cannot write a checkpoint");
-        }
-        point("table-sweep")?;
-        if let StagedLedger::Written(_, own) = &staged.ledger {
-            garbage.extend(self.replaced_ledgers(rebased.unwrap_or(own)));
-        }
-        self.sweep(garbage);
-        Ok(true)
-    }
-
-    /// Returns true if a version may have been written, although its put has failed.
-    fn may_exist(&self, version: u64, error: &io::Error) -> bool {
-        may_take_effect(error) || !matches!(self.store.stat(&commit_name(version)), Ok(None))
+        self.write_version(log, writer, commits, garbage, |log| {
+            log.commit(&staged.commit, &transactions)
+        })
     }
 
     /// Returns the data files of the job's attempts that were not accepted.
@@ -466,30 +457,5 @@ impl DeltaTable {
             .flat_map(Journal::files)
             .map(|file| &file.name);
         Ok(names.filter(|name| !kept.contains(name)).cloned().collect())
-    }
-
-    /// Sweeps after a job that cannot commit. A late attempt would delete the notes of a retry.
-    fn abandon(&self, garbage: Vec<String>) {
-        if self.gate.pass().is_ok() {
-            self.sweep(garbage);
-        }
-    }
-
-    /// Deletes some files, and then the notes of this job and the old ones of others. What stays
-    /// does no harm, so an error is only logged.
-    fn sweep(&self, garbage: Vec<String>) {
-        let prefix = self.pending_prefix();
-        let swept = self.store.remove_all(garbage).and_then(|()| {
-            let mut notes = self.store.list(PENDING_FOLDER, "")?;
-            // The store's own clock tells their age.
-            let newest_ms = notes.iter().map(|note| note.modified_ms).max();
-            let old_ms = newest_ms.unwrap_or(0).saturating_sub(JOB_AGE_MS_MAX);
-            notes.retain(|note| note.name.starts_with(&prefix) || note.modified_ms < old_ms);
-            let names = notes.into_iter().map(|note| note.name);
-            self.store.remove_all(names.collect())
-        });
-        if let Err(error) = swept {
-            tracing::warn!(output = self.display, error = %error, "cannot delete leftovers");
-        }
     }
 }

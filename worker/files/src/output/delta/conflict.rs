@@ -7,6 +7,8 @@
 //! | overwrites                  | changed rows or the protocol                        |
 //! | removes some files          | removed one of them, or changed the protocol        |
 //! | removes the rows that match | also added rows that may match                      |
+//! | merges                      | also added rows in the range of its keys, or        |
+//! |                             | removed a file whose row was newer than its change  |
 //!
 //! The ledger decides on rival loads.
 
@@ -39,7 +41,7 @@ impl Conflict {
             Self::Rival(RivalChange::Rows) => "another writer has changed its rows",
             Self::Rival(RivalChange::RemovedFile) => "another writer has rewritten the same files",
             Self::Rival(RivalChange::MatchingRows) => {
-                "another writer has added rows that may match the condition"
+                "another writer has added rows that may match the condition or a key"
             }
             Self::Load => "another load has written it",
             Self::SourceTypes => "another load has written it, and found other types in the source",
@@ -87,6 +89,15 @@ impl DeltaTable {
             return Ok(Some(Conflict::Rival(*change)));
         }
         Ok((!self.may_become(found, &commit.definition)?).then_some(Conflict::Columns))
+    }
+
+    /// Returns true if a job that has lost to a rival asks for a new plan, instead of failing.
+    pub(super) fn plans_again_after(&self, conflict: Conflict) -> bool {
+        if self.merges() {
+            // Unless the conflict is final, a late attempt of the old plan could still commit.
+            return conflict.is_final() && conflict != Conflict::Deleted;
+        }
+        self.if_exists == IfExists::Append && conflict == Conflict::Rival(RivalChange::Rows)
     }
 
     /// Returns true if the job's flags allow the step from one definition to the other.

@@ -51,6 +51,11 @@ pub(super) struct LoadedFile {
 pub(super) type Marks = (u64, String, u32);
 
 impl LoadedFile {
+    pub(super) fn has_same_contents(&self, other: &Self) -> bool {
+        let has_same_checksum = self.crc32c.is_some() && self.crc32c == other.crc32c;
+        self.bytes == other.bytes && (has_same_checksum || self.version == other.version)
+    }
+
     pub(super) fn marks(&self) -> Option<Marks> {
         Some((self.bytes, self.version.clone(), self.crc32c?))
     }
@@ -207,6 +212,19 @@ impl Chain {
         }
     }
 
+    /// Returns the first ledger of a new chain with these files and sources, to follow `parent`.
+    /// A running load loses to it, because that load has skipped the files of the parent.
+    pub(super) fn restore(self, parent: Option<i64>) -> Ledger {
+        Ledger {
+            earlier: Vec::from_iter(parent),
+            is_complete: true,
+            files: self.files.into_values().map(|(_, file)| file).collect(),
+            sources: newest_sources(None, self.ledgers),
+            chain_id: Some(rand::random()),
+            ..Ledger::default()
+        }
+    }
+
     /// Returns the next ledger of the chain.
     pub(super) fn append(mut self, mut files: Vec<LoadedFile>, source: Option<Source>) -> Ledger {
         let earlier = self.ids();
@@ -231,13 +249,7 @@ impl Chain {
             }
         }
 
-        let mut sources = Vec::from_iter(source);
-        let absorbed = self.ledgers.drain(lists.len()..).rev();
-        for older in absorbed.flat_map(|(_, ledger)| ledger.sources) {
-            if sources.len() < SOURCES_MAX && sources.iter().all(|newer| newer.key != older.key) {
-                sources.push(older);
-            }
-        }
+        let sources = newest_sources(source, self.ledgers.split_off(lists.len()));
         Ledger {
             absorbed: earlier.len() - lists.len(),
             earlier,
@@ -249,6 +261,21 @@ impl Chain {
             ..Ledger::default()
         }
     }
+}
+
+/// Returns a load's own source, and then the newest entry of each other one in these ledgers.
+fn newest_sources(own: Option<Source>, ledgers: Vec<(i64, Ledger)>) -> Vec<Source> {
+    let mut sources = Vec::from_iter(own);
+    for older in ledgers
+        .into_iter()
+        .rev()
+        .flat_map(|(_, ledger)| ledger.sources)
+    {
+        if sources.len() < SOURCES_MAX && sources.iter().all(|newer| newer.key != older.key) {
+            sources.push(older);
+        }
+    }
+    sources
 }
 
 fn lost(id: i64, kind: io::ErrorKind, how: &str) -> io::Error {

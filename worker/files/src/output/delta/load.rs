@@ -5,7 +5,7 @@ use std::io;
 use vivat_engine::delta_log::{self, DeltaLog, TableFolder};
 use vivat_engine::{NewFiles, Target};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{LoadStart, StaleLedger, UnguardedTable};
+use vivat_shared::details::{LoadStart, StaleLedger, StaleReason, UnguardedTable};
 use vivat_shared::shown::shown;
 
 use super::ledger::{self, Chain, Ledger};
@@ -24,7 +24,7 @@ pub struct Load {
     target: Target,
     first_plan: FirstPlan,
     /// An earlier run of this job has committed.
-    is_committed: bool,
+    pub is_committed: bool,
     /// Tells new inputs from loaded ones.
     pub files: LoadedFiles,
     /// Why the ledger may not fit the table's rows.
@@ -46,13 +46,19 @@ impl DeltaTable {
                 Ok(chain) => {
                     let overwrites = self.if_exists == IfExists::Overwrite;
                     if self.reads_only_new()
-                        && self.if_exists == IfExists::Append
+                        && (self.if_exists == IfExists::Append || self.merges())
                         && !chain.is_empty()
                     {
                         load.stale_ledger =
                             log.stale_ledger(ledger::APPLICATION).map_err(failed)?;
                     }
+                    if self.merges() {
+                        // The other reasons warn of doubled rows.
+                        load.stale_ledger
+                            .take_if(|stale| stale.reason() != StaleReason::Restored);
+                    }
                     load.files = LoadedFiles::new(&self.display, chain, overwrites);
+                    load.files.merges = self.merges();
                     return Ok(load);
                 }
             }
@@ -99,6 +105,7 @@ impl DeltaTable {
         Ok(Load {
             table: self.clone(),
             target: Target {
+                replaced: definition.clone().filter(|_| self.output.overwrites_schema),
                 definition: definition.filter(|_| !self.output.overwrites_schema),
                 ..Target::default()
             },
@@ -131,7 +138,10 @@ impl DeltaTable {
 impl Load {
     /// Returns true if it adds files to a table that exists, but that no load has written.
     pub fn is_first_of_old_table(&self) -> bool {
-        let appends = self.table.if_exists != IfExists::Overwrite && self.files.counts.new > 0;
+        // A merge cannot double rows.
+        let appends = self.table.if_exists != IfExists::Overwrite
+            && !self.table.merges()
+            && self.files.counts.new > 0;
         appends && self.target.definition.is_some() && self.files.chain.is_empty()
     }
 

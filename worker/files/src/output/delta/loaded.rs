@@ -31,6 +31,8 @@ pub struct LoadedFiles {
     pub(super) chain: Chain,
     pub(super) counts: NewFiles,
     overwrites: bool,
+    /// The job has `--merge-on`, so a file can be applied again without a condition.
+    pub(super) merges: bool,
     reloads: Vec<Reload>,
     /// The source's key in the ledgers, and what the query's plan gets.
     source: Option<(String, LoadSource)>,
@@ -173,6 +175,14 @@ impl LoadedFiles {
         } else {
             format!(" from {} to {} bytes", before.bytes, whole.file.bytes)
         };
+        if self.merges {
+            return format!(
+                "it has changed{change} since it was loaded into {}: to leave the table as it is, \
+                 move it out of the input; to merge all its rows again, add `--reload {}` once",
+                self.table,
+                shell_word(&whole.file.display),
+            );
+        }
         let (condition, removed) = match &before.condition {
             Some(condition) => (
                 shell_word(&for_both_names(condition, whole)),
@@ -246,6 +256,13 @@ impl LoadedFiles {
             });
         }
         if let Some((path, problem)) = self.refused.take() {
+            // An overwrite would replace the table with its changes.
+            if self.merges {
+                return Err(FailureCause::InvalidInput {
+                    path,
+                    detail: problem,
+                });
+            }
             let detail = match self.gone(|path| self.listed.contains(path)) {
                 None => format!("{problem}; {OVERWRITE}"),
                 Some(GoneFiles { count, first }) => format!(

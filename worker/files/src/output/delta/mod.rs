@@ -17,11 +17,14 @@ mod checkpoint;
 mod commit;
 mod conflict;
 mod cut_off;
+mod intents;
 mod ledger;
 mod load;
 mod loaded;
 mod places;
+mod restore;
 mod vacuum;
+mod version;
 mod writer;
 
 use std::io;
@@ -39,7 +42,8 @@ use vivat_shared::table_output::{Operation, TableOutput};
 pub use self::commit::CommitEnd;
 pub use self::load::Load;
 pub use self::loaded::LoadedFiles;
-pub use self::vacuum::VacuumRequest;
+pub use self::restore::RestoreRequest;
+pub use self::vacuum::{VacuumRequest, is_taken_for_leftover};
 pub(super) use self::writer::{Exclusion, RECEIPT_FOLDER};
 use super::directory::LocalTable;
 use super::objects::Objects;
@@ -132,9 +136,10 @@ pub struct DeltaTable {
     pub is_embedded: bool,
     output: TableOutput,
     /// The query reads the table, too.
-    reads_table: bool,
-    /// The last round whose commit found that other writers had changed what the query read.
-    outdated_round: Option<u32>,
+    pub reads_table: bool,
+    /// The last round whose commit found that other writers had changed what the job read.
+    /// The plan after it counts as a first one again.
+    pub outdated_round: Option<u32>,
 }
 
 /// Where a table is.
@@ -160,7 +165,7 @@ impl DeltaTable {
             ),
             Place::Objects(objects) => (objects.owner, objects.display.clone(), Arc::new(objects)),
         };
-        let if_exists = if output.rewrites() {
+        let if_exists = if output.rewrites() || output.operation == Some(Operation::Restore) {
             IfExists::Rewrite
         } else if output.appends {
             IfExists::Append
@@ -182,12 +187,6 @@ impl DeltaTable {
         }
     }
 
-    /// Notes that the query reads the table. After an outdated round, a plan is a first one again.
-    pub fn note_reading(&mut self, outdated_round: Option<u32>) {
-        self.reads_table = true;
-        self.outdated_round = outdated_round;
-    }
-
     /// Begins the files of an attempt.
     pub fn table_files(&self, attempt: AttemptId) -> TableFiles {
         let pending = PendingFiles::with_key(self.store.clone(), self.attempt_key(attempt), true);
@@ -198,6 +197,10 @@ impl DeltaTable {
 
     fn reads_only_new(&self) -> bool {
         self.output.only_new.is_some()
+    }
+
+    fn merges(&self) -> bool {
+        self.output.merge.is_some()
     }
 
     fn cause(&self, error: &io::Error) -> FailureCause {
@@ -240,9 +243,10 @@ impl DeltaTable {
             overwrites: self.if_exists == IfExists::Overwrite,
             overwrites_schema: self.output.overwrites_schema,
             rewrite: match self.output.operation {
+                None if self.merges() => Some(RewriteKind::Merge),
                 Some(Operation::Delete) => Some(RewriteKind::Delete),
                 Some(Operation::Optimize) => Some(RewriteKind::Optimize),
-                Some(Operation::Vacuum) | None => {
+                Some(Operation::Vacuum | Operation::Restore) | None => {
                     self.output.rewrites().then_some(RewriteKind::Replace)
                 }
             },

@@ -27,6 +27,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::columns::Column;
 use self::storage::{ROOT, Storage};
 use super::engine::DeltaEngine;
+use super::properties::normalize;
 use crate::errors::no_table;
 use crate::types::{conform, ipc};
 
@@ -139,7 +140,7 @@ impl DeltaTable {
 
     fn replay(storage: &Arc<Storage>, version: Option<u64>) -> KernelResult<Self> {
         let engine = DeltaEngine::new(storage.clone());
-        let snapshot = snapshot(&engine, version)?;
+        let snapshot = normalize(snapshot(&engine, version)?)?;
         let added = added_files(&engine, &snapshot)?;
         if let Some(file) = added.iter().find(|file| file.size > FILE_BYTES_MAX) {
             let (path, size) = (&file.path, file.size);
@@ -209,8 +210,13 @@ fn snapshot(engine: &DeltaEngine, version: Option<u64>) -> KernelResult<Snapshot
             ) && let Ok(newest) = newest()
             {
                 let newest = newest.version();
+                let reason = if version < newest {
+                    ", which a vacuum or another tool has cleaned away"
+                } else {
+                    ""
+                };
                 return refusal(format!(
-                    "its log has no version {version}; the newest is {newest}"
+                    "its log has no version {version}{reason}; the newest is {newest}"
                 ));
             }
             error

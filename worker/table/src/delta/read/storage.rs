@@ -104,7 +104,8 @@ impl Storage {
         }
         if matches!(origin, InputOrigin::Dataset { .. }) {
             return Err(refusal(format!(
-                "its log names {name}, which is not in its folder and so was not uploaded"
+                "its log names {name}, which is not in its folder and so was not uploaded; a \
+                 vacuum deletes the files of earlier versions"
             )));
         }
         let absolute = Url::parse(uri).ok().filter(|_| uri.contains(":/"));

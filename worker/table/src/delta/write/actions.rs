@@ -13,16 +13,17 @@ use delta_kernel::{KernelError, KernelResult};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use vivat_engine::delta_log::{AddedFile, Commit, Removes};
-use vivat_engine::table_files::RewriteKind;
+use vivat_engine::table_files::{RewriteKind, TableDefinition};
 
 use super::changes::READS_TABLE;
+use super::log::Log;
+use super::protocol::Features;
 use super::replay::{for_each_file, plain_path};
 use super::schema::{columns, from_snapshot};
 use crate::delta::engine::DeltaEngine;
 use crate::types::contains;
 
 const ENGINE: &str = concat!("Vivat/", env!("CARGO_PKG_VERSION"));
-const LOCAL_TIMES: &str = "timestampNtz";
 /// The log names files by URIs, so the `%` of an escaped folder is escaped again.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
@@ -31,37 +32,30 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_');
 
-/// Returns the lines of the version after `snapshot`, or of version 0.
+/// Returns the lines of the version after the one that `log` has read, or of version 0.
 pub(super) fn encode(
     commit: &Commit,
     transactions: &[(String, i64)],
-    snapshot: Option<&SnapshotRef>,
-    engine: &DeltaEngine,
+    log: &Log,
 ) -> KernelResult<String> {
+    let snapshot = log.snapshot.as_ref();
     let mut encoder = Encoder {
         commit,
         snapshot,
-        engine,
+        engine: &log.engine,
         now_ms: chrono::Utc::now().timestamp_millis(),
         lines: String::new(),
     };
     if snapshot.is_none_or(|snapshot| from_snapshot(snapshot) != commit.definition) {
         encoder.protocol()?;
-        encoder.metadata()?;
+        encoder.lines += &metadata_line(log, &commit.definition, encoder.now_ms);
     }
-    for (application, version) in transactions {
-        let id = json!({"appId": application, "version": version, "lastUpdated": encoder.now_ms});
-        encoder.push("txn", &id);
-    }
+    encoder.lines += &transaction_lines(transactions, encoder.now_ms);
     let removed_files = encoder.removes()?;
     encoder.adds()?;
 
-    let info = encoder.commit_info(removed_files)?;
-    Ok(format!(
-        "{}\n{}",
-        json!({"commitInfo": info}),
-        encoder.lines
-    ))
+    let info = encoder.commit_info(removed_files);
+    Ok(info_line(log, info, encoder.now_ms)? + &encoder.lines)
 }
 
 struct Encoder<'e> {
@@ -74,8 +68,7 @@ struct Encoder<'e> {
 
 impl Encoder<'_> {
     fn push(&mut self, kind: &str, action: &Value) {
-        self.lines
-            .extend(["{\"", kind, "\":", &action.to_string(), "}\n"]);
+        self.lines += &line(kind, action);
     }
 
     fn changes_rows(&self) -> bool {
@@ -92,36 +85,22 @@ impl Encoder<'_> {
                     matches!(data_type, DataType::Timestamp(_, None))
                 })
             });
-        let protocol = match self.snapshot.map(|snapshot| snapshot.table_configuration()) {
-            None if has_local_times => with_local_times(&Value::Null),
+        let protocol = match self.snapshot {
+            None if has_local_times => Features::default().with_local_times().to_protocol(),
             None => json!({"minReaderVersion": 1, "minWriterVersion": 2}),
-            Some(table)
+            Some(snapshot)
                 if has_local_times
-                    && !table.is_feature_supported(&TableFeature::TimestampWithoutTimezone) =>
+                    && !snapshot
+                        .table_configuration()
+                        .is_feature_supported(&TableFeature::TimestampWithoutTimezone) =>
             {
-                with_local_times(&json!(table.protocol()))
+                Features::from_snapshot(snapshot)
+                    .with_local_times()
+                    .to_protocol()
             }
             Some(_) => return Ok(()),
         };
         self.push("protocol", &protocol);
-        Ok(())
-    }
-
-    /// A table keeps its id and its properties when its columns change.
-    fn metadata(&mut self) -> KernelResult<()> {
-        let mut metadata = match self.snapshot {
-            Some(snapshot) => serde_json::to_value(snapshot.table_configuration().metadata())
-                .map_err(KernelError::MalformedJson)?,
-            None => json!({
-                "id": uuid::Uuid::new_v4().to_string(),
-                "format": {"provider": "parquet", "options": {}},
-                "createdTime": self.now_ms,
-                "configuration": {},
-            }),
-        };
-        metadata["schemaString"] = json!(self.commit.definition.schema);
-        metadata["partitionColumns"] = json!(self.commit.definition.partition_by);
-        self.push("metaData", &metadata);
         Ok(())
     }
 
@@ -144,7 +123,7 @@ impl Encoder<'_> {
         for_each_file(snapshot, self.engine, None, |file: Value| {
             let path = plain_path(file["path"].as_str().unwrap_or_default());
             if wanted.as_mut().is_none_or(|wanted| wanted.remove(&path)) {
-                self.push("remove", &self.remove(&file));
+                self.push("remove", &remove(&file, self.now_ms, self.changes_rows()));
                 count += 1;
             }
             Ok(())
@@ -155,27 +134,6 @@ impl Encoder<'_> {
             ))),
             None => Ok(count),
         }
-    }
-
-    /// Readers know a file by its path and its deletion vector, so the action repeats both.
-    fn remove(&self, file: &Value) -> Value {
-        let constants = &file["fileConstantValues"];
-        let mut remove = json!({
-            "path": file["path"],
-            "deletionVector": file["deletionVector"],
-            "deletionTimestamp": self.now_ms,
-            "dataChange": self.changes_rows(),
-            "extendedFileMetadata": true,
-            "size": file["size"],
-            "partitionValues": constants["partitionValues"],
-            "tags": constants["tags"],
-            "baseRowId": constants["baseRowId"],
-            "defaultRowCommitVersion": constants["defaultRowCommitVersion"],
-        });
-        if let Some(fields) = remove.as_object_mut() {
-            fields.retain(|_, value| !value.is_null());
-        }
-        remove
     }
 
     /// Adds the files, and gives their rows the next ids if the table tracks rows.
@@ -215,7 +173,7 @@ impl Encoder<'_> {
         })
     }
 
-    fn commit_info(&self, removed_files: usize) -> KernelResult<Value> {
+    fn commit_info(&self, removed_files: usize) -> Value {
         let commit = self.commit;
         let (operation, parameters) = operation(&commit.removes);
         let mut metrics = json!({
@@ -226,12 +184,25 @@ impl Encoder<'_> {
         if let Some(rewrite) = commit.rewrite() {
             metrics["numDeletedRows"] = rewrite.deleted_rows.to_string().into();
             metrics["numCopiedRows"] = rewrite.copied_rows.to_string().into();
+            if rewrite.kind == RewriteKind::Merge {
+                let replaced = rewrite.merged.replaced_rows;
+                for (name, rows) in [
+                    (
+                        "numTargetRowsInserted",
+                        commit.new_rows.saturating_sub(replaced),
+                    ),
+                    ("numTargetRowsUpdated", replaced),
+                    (
+                        "numTargetRowsDeleted",
+                        rewrite.deleted_rows.saturating_sub(replaced),
+                    ),
+                ] {
+                    metrics[name] = rows.to_string().into();
+                }
+            }
         }
 
         let mut info = json!({
-            "timestamp": self.now_ms,
-            "engineInfo": ENGINE,
-            "txnId": uuid::Uuid::new_v4().to_string(),
             "operation": operation,
             "operationParameters": parameters,
             "operationMetrics": metrics,
@@ -240,12 +211,7 @@ impl Encoder<'_> {
         if commit.reads_table {
             info[READS_TABLE] = true.into();
         }
-        if let Some(snapshot) = self.snapshot
-            && let Some(last_ms) = snapshot.get_in_commit_timestamp(self.engine)?
-        {
-            info["inCommitTimestamp"] = self.now_ms.max(last_ms.saturating_add(1)).into();
-        }
-        Ok(info)
+        info
     }
 }
 
@@ -260,39 +226,80 @@ fn operation(removes: &Removes) -> (&'static str, Value) {
                 "WRITE",
                 json!({"mode": "Overwrite", "predicate": rewrite.condition}),
             ),
+            RewriteKind::Merge => ("MERGE", json!({"predicate": rewrite.condition})),
             RewriteKind::Optimize => ("OPTIMIZE", json!({})),
         },
     }
 }
 
-fn assigns_row_ids(snapshot: &SnapshotRef) -> bool {
+pub(super) fn assigns_row_ids(snapshot: &SnapshotRef) -> bool {
     snapshot
         .table_configuration()
         .is_feature_supported(&TableFeature::RowTracking)
         && snapshot.table_properties().row_tracking_suspended != Some(true)
 }
 
-/// Returns a protocol that allows times without a zone. It lists what the old versions implied.
-fn with_local_times(old: &Value) -> Value {
-    let [mut readers, mut writers] = ["readerFeatures", "writerFeatures"]
-        .map(|list| old[list].as_array().cloned().unwrap_or_default());
-    if old["minReaderVersion"] == 2 {
-        readers.extend(
-            writers
-                .iter()
-                .find(|feature| *feature == "columnMapping")
-                .cloned(),
-        );
+/// Readers know a file by its path and its deletion vector, so the action repeats both.
+pub(super) fn remove(file: &Value, now_ms: i64, changes_rows: bool) -> Value {
+    let constants = &file["fileConstantValues"];
+    let mut remove = json!({
+        "path": file["path"],
+        "deletionVector": file["deletionVector"],
+        "deletionTimestamp": now_ms,
+        "dataChange": changes_rows,
+        "extendedFileMetadata": true,
+        "size": file["size"],
+        "partitionValues": constants["partitionValues"],
+        "tags": constants["tags"],
+        "baseRowId": constants["baseRowId"],
+        "defaultRowCommitVersion": constants["defaultRowCommitVersion"],
+    });
+    if let Some(fields) = remove.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
     }
-    if old["minWriterVersion"] == 2 {
-        writers.extend(["appendOnly".into(), "invariants".into()]);
+    remove
+}
+
+/// Returns an action as a line of the log.
+pub(super) fn line(kind: &str, action: &Value) -> String {
+    format!("{{\"{kind}\":{action}}}\n")
+}
+
+pub(super) fn transaction_lines(transactions: &[(String, i64)], now_ms: i64) -> String {
+    transactions
+        .iter()
+        .map(|(application, version)| {
+            let id = json!({"appId": application, "version": version, "lastUpdated": now_ms});
+            line("txn", &id)
+        })
+        .collect()
+}
+
+/// Returns the line that sets the columns. A table keeps its id, name, description and properties.
+pub(super) fn metadata_line(log: &Log, definition: &TableDefinition, now_ms: i64) -> String {
+    let mut metadata = match &log.snapshot {
+        Some(snapshot) => json!(snapshot.table_configuration().metadata()),
+        None => json!({
+            "id": uuid::Uuid::new_v4().to_string(),
+            "format": {"provider": "parquet", "options": {}},
+            "createdTime": now_ms,
+        }),
+    };
+    metadata["configuration"] = json!(log.stated);
+    metadata["schemaString"] = json!(definition.schema);
+    metadata["partitionColumns"] = json!(definition.partition_by);
+    line("metaData", &metadata)
+}
+
+/// Returns the first line of the next version: `info`, with its time and its writer.
+pub(super) fn info_line(log: &Log, mut info: Value, now_ms: i64) -> KernelResult<String> {
+    info["timestamp"] = now_ms.into();
+    info["engineInfo"] = ENGINE.into();
+    info["txnId"] = uuid::Uuid::new_v4().to_string().into();
+    if let Some(snapshot) = &log.snapshot
+        && let Some(last_ms) = snapshot.get_in_commit_timestamp(&log.engine)?
+    {
+        info["inCommitTimestamp"] = now_ms.max(last_ms.saturating_add(1)).into();
     }
-    readers.push(LOCAL_TIMES.into());
-    writers.push(LOCAL_TIMES.into());
-    json!({
-        "minReaderVersion": 3,
-        "minWriterVersion": 7,
-        "readerFeatures": readers,
-        "writerFeatures": writers,
-    })
+    Ok(line("commitInfo", &info))
 }

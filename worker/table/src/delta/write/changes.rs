@@ -14,8 +14,10 @@ use crate::delta::engine::DeltaEngine;
 
 /// In the `commitInfo` of a query that has read the table which it writes.
 pub(super) const READS_TABLE: &str = "vivatReadsTable";
+/// In the `commitInfo` of a restore that has also restored the ledger: the version of that.
+pub(super) const RESTORED_LEDGER: &str = "vivatRestoredLedger";
 /// How many versions are fetched at once.
-const BATCH_VERSIONS: u64 = 16;
+pub(super) const BATCH_VERSIONS: u64 = 16;
 /// How far back a load looks for the load before it.
 const LOOK_BACK_VERSIONS: u64 = 256;
 
@@ -68,6 +70,7 @@ pub(super) fn since(
     if rewrite
         .removed
         .iter()
+        .chain(&rewrite.merged.newer_files)
         .any(|path| removed.contains(&plain_path(path)))
     {
         changes.push(RivalChange::RemovedFile);
@@ -116,6 +119,14 @@ pub(super) fn stale_ledger(
             let Some(actions) = actions else {
                 return Ok(None);
             };
+            // After our own restore, the ledger fits as well as it did in the restored version.
+            let restored = actions
+                .iter()
+                .find_map(|action| action.commit_info[RESTORED_LEDGER].as_u64());
+            if let Some(restored) = restored.filter(|restored| *restored < version) {
+                version = restored + 1;
+                break;
+            }
             let names_ledger = actions
                 .iter()
                 .filter_map(|action| action.txn.as_ref())

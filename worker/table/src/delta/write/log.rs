@@ -1,12 +1,13 @@
 //! The log of the table that a job writes. The kernel checks the protocol, and encodes checkpoints.
 //! What to do about other writers is decided by the caller.
 
+use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 
 use delta_kernel::KernelError;
 use delta_kernel::snapshot::{Snapshot, SnapshotRef};
-use delta_kernel::table_features::{ColumnMappingMode, Operation, TableFeature};
+use delta_kernel::table_features::TableFeature;
 use vivat_engine::delta_log::{Commit, DeltaLog, Needs, RivalChange, TableFolder};
 use vivat_engine::table_files::{Rewrite, RewriteKind, TableDefinition};
 use vivat_shared::details::StaleLedger;
@@ -14,24 +15,19 @@ use vivat_shared::details::StaleLedger;
 use super::facts::unindexed_clustering_column;
 use super::schema::from_snapshot;
 use super::storage::{FolderStorage, ROOT, commit_name};
-use super::{actions, changes};
+use super::{actions, changes, protocol};
 use crate::delta::engine::DeltaEngine;
+use crate::delta::properties::{self, Property};
 
 const LOG_FOLDER: &str = "_delta_log/";
-/// The kernel would commit to such tables, but they ask more of the data files than ours have.
-const UNWRITTEN_FEATURES: [TableFeature; 5] = [
-    TableFeature::CatalogManaged,
-    TableFeature::IcebergCompatV1,
-    TableFeature::IcebergCompatV2,
-    TableFeature::IcebergCompatV3,
-    TableFeature::MaterializePartitionColumns,
-];
 
 pub(super) struct Log {
     pub(super) folder: Arc<dyn TableFolder>,
     pub(super) engine: DeltaEngine,
-    /// `None` if there is no table.
+    /// `None` if there is no table. Its properties are [normalized](properties::normalize).
     pub(super) snapshot: Option<SnapshotRef>,
+    /// The properties as the log spells them.
+    pub(super) stated: HashMap<String, String>,
 }
 
 /// Returns the log in a folder, without reading it.
@@ -40,6 +36,7 @@ pub(crate) fn open(folder: Arc<dyn TableFolder>) -> Box<dyn DeltaLog> {
         engine: DeltaEngine::new(Arc::new(FolderStorage::new(folder.clone()))),
         folder,
         snapshot: None,
+        stated: HashMap::new(),
     })
 }
 
@@ -58,12 +55,21 @@ pub(super) fn into_io(error: KernelError) -> io::Error {
 impl DeltaLog for Log {
     fn refresh(&mut self) -> io::Result<Option<u64>> {
         let latest = || Snapshot::builder_for(ROOT).build(&self.engine);
-        self.snapshot = match latest() {
+        let snapshot = match latest() {
             Ok(snapshot) => Some(snapshot),
             Err(_) if !self.has_versions()? => None,
             // The table may have been created in between.
             Err(_) => Some(latest().map_err(into_io)?),
         };
+        self.stated.clear();
+        if let Some(snapshot) = &snapshot {
+            self.stated
+                .clone_from(snapshot.table_configuration().metadata().configuration());
+        }
+        self.snapshot = snapshot
+            .map(properties::normalize)
+            .transpose()
+            .map_err(into_io)?;
         Ok(self.snapshot.as_ref().map(|snapshot| snapshot.version()))
     }
 
@@ -72,27 +78,14 @@ impl DeltaLog for Log {
     }
 
     fn obstacle(&self, needs: Needs) -> Option<String> {
-        let table = self.snapshot.as_ref()?.table_configuration();
-        if let Err(error) = table.ensure_operation_supported(Operation::Write) {
-            let version = table.protocol().min_writer_version();
-            return Some(format!(
-                "Vivat cannot write this Delta table of writer version {version}: {error}"
-            ));
-        }
-        let lacks = |feature: &TableFeature| {
-            Some(format!(
-                "Vivat cannot write a Delta table with the feature {feature}"
-            ))
-        };
-        if table.column_mapping_mode() != ColumnMappingMode::None {
-            return lacks(&TableFeature::ColumnMapping);
-        }
-        let mut unwritten = UNWRITTEN_FEATURES.iter();
-        if let Some(feature) = unwritten.find(|feature| table.is_feature_supported(feature)) {
-            return lacks(feature);
+        let snapshot = self.snapshot.as_ref()?;
+        if let Some(obstacle) =
+            protocol::obstacle(snapshot).or_else(|| self.unreadable(&properties::WRITE_GUARDS))
+        {
+            return Some(obstacle);
         }
 
-        if let Some(column) = unindexed_clustering_column(self.snapshot.as_ref()?, &self.engine) {
+        if let Some(column) = unindexed_clustering_column(snapshot, &self.engine) {
             return Some(format!(
                 "Vivat cannot write a Delta table that is clustered by `{column}`: it writes \
                  statistics only for the first 32 columns, and 32 fields of their structs"
@@ -100,13 +93,12 @@ impl DeltaLog for Log {
         }
 
         let (action, protecting) = protecting_features(needs);
-        if let Some(feature) = protecting
-            .iter()
-            .find(|feature| table.is_feature_enabled(feature))
-        {
-            return Some(format!("{action} a Delta table with the feature {feature}"));
+        if let Some(obstacle) = self.protection(action, protecting) {
+            return Some(obstacle);
         }
-        let retention = table.table_properties().set_transaction_retention_duration;
+        let retention = snapshot
+            .table_properties()
+            .set_transaction_retention_duration;
         (needs.keeps_transactions && retention.is_some()).then(|| {
             "its delta.setTransactionRetentionDuration would erase which files were loaded, so \
              --only-new needs a table without that property"
@@ -144,15 +136,51 @@ impl DeltaLog for Log {
     }
 
     fn commit(&mut self, commit: &Commit, transactions: &[(String, i64)]) -> io::Result<bool> {
-        let snapshot = self.snapshot.as_ref();
-        let lines =
-            actions::encode(commit, transactions, snapshot, &self.engine).map_err(into_io)?;
-        let version = snapshot.map_or(0, |snapshot| snapshot.version() + 1);
-        self.folder.put_new(&commit_name(version), lines.as_bytes())
+        self.put_next(&actions::encode(commit, transactions, self).map_err(into_io)?)
     }
 }
 
 impl Log {
+    /// Writes the next version. Returns false if another writer has taken its number.
+    pub(super) fn put_next(&self, lines: &str) -> io::Result<bool> {
+        let version = self
+            .snapshot
+            .as_ref()
+            .map_or(0, |snapshot| snapshot.version() + 1);
+        self.folder.put_new(&commit_name(version), lines.as_bytes())
+    }
+
+    /// Returns a refusal that begins with `action`, if one of these features is on or may be on.
+    pub(super) fn protection(&self, action: &str, features: &[TableFeature]) -> Option<String> {
+        let table = self.snapshot.as_ref()?.table_configuration();
+        features.iter().find_map(|feature| {
+            let mut is_on = table.is_feature_enabled(feature);
+            let switch = match feature {
+                TableFeature::AppendOnly => {
+                    // The property tells what the owner wants, also if the protocol lags behind.
+                    is_on = table.table_properties().append_only == Some(true);
+                    Some(properties::APPEND_ONLY)
+                }
+                TableFeature::ChangeDataFeed => Some(properties::CHANGE_FEED),
+                TableFeature::RowTracking => Some(properties::ROW_TRACKING),
+                _ => None,
+            };
+            if is_on {
+                return Some(format!("{action} a Delta table with the feature {feature}"));
+            }
+            self.unreadable(switch.as_slice())
+        })
+    }
+
+    fn unreadable(&self, guarding: &[Property]) -> Option<String> {
+        let problem = guarding
+            .iter()
+            .find_map(|property| property.read(&self.stated).err())?;
+        Some(format!(
+            "{problem}: correct that with the tool that has set it"
+        ))
+    }
+
     fn has_versions(&self) -> io::Result<bool> {
         let entries = self.folder.list(LOG_FOLDER, "")?;
         let mut names = entries.iter().map(|entry| &entry.name[LOG_FOLDER.len()..]);
@@ -165,7 +193,7 @@ fn protecting_features(needs: Needs) -> (&'static str, &'static [TableFeature]) 
     use TableFeature::{AppendOnly, ChangeDataFeed, ClusteredTable, RowTracking};
     match needs.rewrite {
         Some(RewriteKind::Optimize) => ("Vivat cannot optimize", &[RowTracking]),
-        Some(RewriteKind::Delete | RewriteKind::Replace) => (
+        Some(RewriteKind::Delete | RewriteKind::Replace | RewriteKind::Merge) => (
             "Vivat cannot remove rows from",
             &[AppendOnly, ChangeDataFeed, RowTracking],
         ),

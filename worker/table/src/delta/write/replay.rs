@@ -12,7 +12,7 @@ use delta_kernel::{FilteredEngineData, KernelError, KernelResult};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use url::Url;
 use vivat_engine::delta_log::TableFolder;
 
@@ -47,12 +47,24 @@ pub(super) struct FileAction {
     pub(super) deletion_timestamp: Option<i64>,
     deletion_vector: Option<DeletionVectorDescriptor>,
     data_change: Option<bool>,
+    stats: Option<IgnoredAny>,
+    partition_values: Option<Map<String, Value>>,
 }
 
 impl FileAction {
     /// A writer that does not say so may have changed rows.
     pub(super) fn changes_rows(&self) -> bool {
         self.data_change != Some(false)
+    }
+
+    /// Returns true if the action has values of the file's rows.
+    pub(super) fn shows_values(&self) -> bool {
+        self.stats.is_some()
+            || self.path.contains('=')
+            || self
+                .partition_values
+                .as_ref()
+                .is_some_and(|values| !values.is_empty())
     }
 
     /// Returns the URI of the file, and that of its deletion vector if that is a file.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 use std::{io, iter};
 
+use bytes::Bytes;
 use datafusion::arrow::array::{Array, AsArray, BooleanArray, RecordBatch, StructArray};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::datatypes::Int64Type;
@@ -14,16 +15,20 @@ use delta_kernel::table_features::TableFeature;
 use delta_kernel::{FilteredEngineData, KernelError, KernelResult};
 use parquet::arrow::ArrowWriter;
 use parquet::basic::Compression;
+use parquet::file::metadata::ParquetMetaDataReader;
 use parquet::file::properties::WriterProperties;
 use serde::Deserialize;
 use vivat_engine::delta_upkeep::{CommitContents, LogUpkeep, Retention, Tombstone, Transaction};
 
+use super::actions::info_line;
 use super::log::{Log, into_io};
+use super::protocol::without_rules;
 use super::replay::{
     Action, FileAction, damaged, decode_rows, for_each_file, read_versions, scan_files,
 };
 use super::storage::{LAST_CHECKPOINT, ROOT, commit_name};
 use crate::delta::engine::record_batch;
+use crate::delta::properties::{VACUUM_GUARDS, normalize};
 
 // Delta's defaults.
 const CHECKPOINT_INTERVAL: u64 = 10;
@@ -58,18 +63,10 @@ impl LogUpkeep for Log {
             }
         }
 
-        // The kernel sets aside what it cannot parse, and the default may be much shorter.
-        let properties = snapshot.table_properties();
-        for name in [
-            "delta.deletedFileRetentionDuration",
-            "delta.logRetentionDuration",
-        ] {
-            if let Some(value) = properties.unknown_properties.get(name) {
-                return Err(format!(
-                    "its {name} is `{value}`, and not like `interval 30 days`"
-                ));
-            }
+        for property in VACUUM_GUARDS {
+            property.read(&self.stated)?;
         }
+        let properties = snapshot.table_properties();
         let cleans_log = properties.enable_expired_log_cleanup != Some(false);
         Ok(Retention {
             files: properties
@@ -108,9 +105,9 @@ impl LogUpkeep for Log {
 
     fn checkpoint_up_to(&self, version: u64) -> io::Result<Option<u64>> {
         // Readers fail if the checkpoint is gone that the hint names.
-        let hint = self.folder.get(LAST_CHECKPOINT)?;
-        let hint = hint.and_then(|json| serde_json::from_slice::<Hint>(&json).ok());
-        let version = hint.map_or(version, |hint| hint.version.min(version));
+        let version = self
+            .hinted_version()?
+            .map_or(version, |hinted| hinted.min(version));
         let Some(snapshot) = self.earlier(version)? else {
             return Ok(None);
         };
@@ -137,40 +134,94 @@ impl LogUpkeep for Log {
         })
     }
 
-    fn checkpoint(&self, keeps: &mut dyn FnMut(&Transaction) -> bool) -> io::Result<()> {
-        let snapshot = self.current()?;
-        let version = snapshot.version();
-        if snapshot.log_segment().checkpoint_version == Some(version) {
+    fn can_checkpoint(&self, version: u64) -> io::Result<bool> {
+        Ok(self
+            .earlier(version)?
+            .is_some_and(|snapshot| without_rules(&snapshot).is_ok()))
+    }
+
+    fn commit_empty(&self) -> io::Result<bool> {
+        let info = serde_json::json!({
+            "operation": "VACUUM END",
+            "operationParameters": {"status": "COMPLETED"},
+            "isBlindAppend": true,
+        });
+        let now_ms = chrono::Utc::now().timestamp_millis();
+        self.put_next(&info_line(self, info, now_ms).map_err(into_io)?)
+    }
+
+    fn checkpoint(
+        &self,
+        version: u64,
+        keeps: &mut dyn FnMut(&Transaction) -> bool,
+    ) -> io::Result<()> {
+        let Some(snapshot) = &self.earlier(version)? else {
             return Ok(());
+        };
+        if snapshot.log_segment().checkpoint_version == Some(version) {
+            return self.repair_hint(version);
         }
         let (bytes, rows) = self.encode_checkpoint(snapshot, keeps).map_err(into_io)?;
 
         // A rival's checkpoint may have other ids, and a reader may know its size already.
-        let name = format!("_delta_log/{version:020}.checkpoint.parquet");
-        if !self.folder.put_new(&name, &bytes)? {
+        if !self.folder.put_new(&checkpoint_name(version), &bytes)? {
             return Ok(());
         }
-        let hint =
-            serde_json::json!({"version": version, "size": rows, "sizeInBytes": bytes.len()});
-        self.folder
-            .put(LAST_CHECKPOINT, hint.to_string().as_bytes())
+        if version < self.current()?.version() && self.hinted_version()? > Some(version) {
+            return Ok(());
+        }
+        self.write_hint(version, rows.try_into().unwrap_or(i64::MAX), &bytes)
     }
 }
 
 impl Log {
-    fn current(&self) -> io::Result<&SnapshotRef> {
+    /// Makes the hint name a checkpoint, whose writer may have died before it could.
+    fn repair_hint(&self, version: u64) -> io::Result<()> {
+        if self
+            .hinted_version()?
+            .is_none_or(|hinted| hinted >= version)
+        {
+            return Ok(());
+        }
+        let Some(bytes) = self.folder.get(&checkpoint_name(version))? else {
+            return Ok(());
+        };
+        let bytes = Bytes::from(bytes);
+        let footer = ParquetMetaDataReader::new()
+            .parse_and_finish(&bytes)
+            .map_err(io::Error::other)?;
+        self.write_hint(version, footer.file_metadata().num_rows(), &bytes)
+    }
+
+    fn write_hint(&self, version: u64, rows: i64, checkpoint: &[u8]) -> io::Result<()> {
+        let hint =
+            serde_json::json!({"version": version, "size": rows, "sizeInBytes": checkpoint.len()});
+        self.folder
+            .put(LAST_CHECKPOINT, hint.to_string().as_bytes())
+    }
+
+    fn hinted_version(&self) -> io::Result<Option<u64>> {
+        let json = self.folder.get(LAST_CHECKPOINT)?;
+        Ok(json.and_then(|json| Some(serde_json::from_slice::<Hint>(&json).ok()?.version)))
+    }
+
+    pub(super) fn current(&self) -> io::Result<&SnapshotRef> {
         self.snapshot
             .as_ref()
             .ok_or_else(|| io::Error::other("it has no Delta log"))
     }
 
     /// Returns `None` if the log of that version has been cleaned.
-    fn earlier(&self, version: u64) -> io::Result<Option<SnapshotRef>> {
+    pub(super) fn earlier(&self, version: u64) -> io::Result<Option<SnapshotRef>> {
+        let current = self.current()?;
+        if version == current.version() {
+            return Ok(Some(current.clone()));
+        }
         let built = Snapshot::builder_for(ROOT)
             .at_version(version)
             .build(&self.engine);
         match built.map_err(crate::delta::read::without_backtrace) {
-            Ok(snapshot) => Ok(Some(snapshot)),
+            Ok(snapshot) => normalize(snapshot).map(Some).map_err(into_io),
             Err(KernelError::IOError(error)) => Err(error),
             // The kernel has many errors for a log that begins too late.
             Err(_) => Ok(None),
@@ -222,7 +273,7 @@ impl Log {
         snapshot: &SnapshotRef,
         keeps: &mut dyn FnMut(&Transaction) -> bool,
     ) -> KernelResult<(Vec<u8>, usize)> {
-        let checkpoint = snapshot.clone().create_checkpoint_writer(&self.engine)?;
+        let checkpoint = without_rules(snapshot)?.create_checkpoint_writer(&self.engine)?;
         let mut batches = checkpoint.checkpoint_data(&self.engine)?.map(|data| {
             filter_transactions(&record_batch(data?.apply_selection_vector()?)?, keeps)
         });
@@ -241,6 +292,10 @@ impl Log {
         }
         Ok((writer.into_inner()?, rows))
     }
+}
+
+fn checkpoint_name(version: u64) -> String {
+    format!("_delta_log/{version:020}.checkpoint.parquet")
 }
 
 fn filter_transactions(
@@ -286,6 +341,12 @@ fn commit_contents(actions: Vec<Action>) -> KernelResult<CommitContents> {
     }
     let mut contents = CommitContents::default();
     for action in actions {
+        let condition = action.commit_info["operationParameters"]["predicate"].as_str();
+        contents.shows_removed_values |= condition.is_some_and(|text| !["", "[]"].contains(&text))
+            || action
+                .remove
+                .as_ref()
+                .is_some_and(|file| file.changes_rows() && file.shows_values());
         for file in [action.add, action.remove, action.cdc]
             .into_iter()
             .flatten()

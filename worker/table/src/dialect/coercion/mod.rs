@@ -25,8 +25,8 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, binar
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
 use self::operands::{Coercion, Scope};
-pub(crate) use self::table::INTEGER_DIGITS;
 use self::table::Place;
+pub(crate) use self::table::{INTEGER_DIGITS, is_null_word};
 pub(crate) use self::zones::UTC;
 
 /// Rewrites a finished plan. It must come before DataFusion's analyzer.

@@ -130,7 +130,7 @@ pub(super) fn rank(data_type: &DataType) -> u8 {
 }
 
 /// Returns true if a file's field with this text is null among values of that type.
-pub(super) fn is_null_word(text: &str, beside: &DataType) -> bool {
+pub(crate) fn is_null_word(text: &str, beside: &DataType) -> bool {
     (beside.is_primitive() || *beside == DataType::Boolean)
         && ["", "na", "null"]
             .iter()

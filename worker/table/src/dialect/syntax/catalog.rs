@@ -9,7 +9,7 @@ use super::copy::CopyTarget;
 use super::error::{SqlError, unknown};
 use super::parse::{IfExists, Kind, Statement};
 use super::tables::TableName;
-use super::upkeep::{History, Upkeep, Vacuum};
+use super::upkeep::{History, Restore, Upkeep, Vacuum};
 
 /// The tables and views of a prompt or a file.
 #[derive(Debug, Clone, Default)]
@@ -32,6 +32,8 @@ pub enum Action {
     Rewrite(Query, Operation, String),
     /// Delete what a Delta table no longer needs.
     Vacuum(Vacuum),
+    /// Return a Delta table to an earlier version.
+    Restore(Restore),
     /// Print the versions of a Delta table.
     History(History),
     /// Print these names, each with its input or the word `view`.
@@ -169,6 +171,11 @@ impl Catalog {
                 table,
                 retain_hours,
                 is_dry_run,
+            }),
+            Upkeep::Restore(point) => Action::Restore(Restore {
+                table,
+                point,
+                explains: statement.explains(),
             }),
             Upkeep::History { limit } => Action::History(History { table, limit }),
         })

@@ -1,6 +1,7 @@
 //! The text of SQL: its statements, the tables that they name, their rewrites and errors.
 
 mod advice;
+mod by_key;
 mod catalog;
 mod copy;
 mod engine_errors;
@@ -23,7 +24,7 @@ pub(crate) use parse::{Parsed, check, check_condition, condition, deep_thread, s
 pub use parse::{Statement, is_complete, statements};
 pub(crate) use suspects::suspects;
 pub(super) use tables::TableName;
-pub use upkeep::{History, Vacuum};
+pub use upkeep::{History, Restore, RestorePoint, Vacuum};
 pub(crate) use upkeep::{TARGET, condition_text};
 
 /// Begins the names of the items that are added to a `select` only to sort it.

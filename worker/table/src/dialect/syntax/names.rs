@@ -10,7 +10,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema};
 use datafusion::logical_expr::{LogicalPlan, ShowKind};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, ExcludeSelectItem, Expr, Ident, ObjectName, Query, Select, SelectItem, SetExpr,
-    Statement, TableFactor, Value,
+    Statement, TableFactor, Value, WildcardAdditionalOptions,
 };
 
 use crate::dialect::walk::{self, Visitor, VisitorMut};
@@ -164,6 +164,12 @@ impl VisitorMut for Spellings {
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
         // `*` has the file's name already, and DataFusion refuses a column twice.
         let has_one_table = matches!(&select.from[..], [table] if table.joins.is_empty());
+        let alias = match select.from.first().map(|table| &table.relation) {
+            Some(TableFactor::Table {
+                alias: Some(alias), ..
+            }) if has_one_table => Some(&alias.name),
+            _ => None,
+        };
         let (mut named, mut is_included) = (None, false);
         select.projection.retain_mut(|item| {
             let options = match item {
@@ -173,19 +179,64 @@ impl VisitorMut for Spellings {
                     named = Some(ObjectName::from(name.clone()));
                     return !is_included;
                 }
+                SelectItem::UnnamedExpr(Expr::CompoundIdentifier(path))
+                    if let [table, name] = &path[..]
+                        && alias.is_some_and(|alias| {
+                            alias.value.eq_ignore_ascii_case(&table.value)
+                        })
+                        && name.value.eq_ignore_ascii_case(FILENAME) =>
+                {
+                    named = Some(ObjectName::from(name.clone()));
+                    return !is_included;
+                }
                 SelectItem::Wildcard(options) => options,
                 SelectItem::QualifiedWildcard(_, options) if has_one_table => options,
                 _ => return true,
             };
-            // With an option like `exclude`, it may lack the name.
-            if options.to_string().is_empty() {
+            if keeps_filename(options) {
                 is_included = named.is_none();
-                options.opt_exclude = named.clone().map(ExcludeSelectItem::Single);
+                if let Some(name) = &named {
+                    exclude(options, name.clone());
+                }
             }
             true
         });
         ControlFlow::Continue(())
     }
+}
+
+/// Returns true if `*` with these options has the column of file names, unchanged.
+fn keeps_filename(options: &WildcardAdditionalOptions) -> bool {
+    let excluded = excluded(options)
+        .iter()
+        .filter_map(|name| name.0.last()?.as_ident());
+    let excepted = options.opt_except.iter().flat_map(|except| {
+        std::iter::once(&except.first_element).chain(&except.additional_elements)
+    });
+    let replaced = options
+        .opt_replace
+        .iter()
+        .flat_map(|replace| &replace.items)
+        .map(|item| &item.column_name);
+    options.opt_ilike.is_none()
+        && !excluded
+            .chain(excepted)
+            .chain(replaced)
+            .any(|name| name.value.eq_ignore_ascii_case(FILENAME))
+}
+
+fn excluded(options: &WildcardAdditionalOptions) -> &[ObjectName] {
+    match &options.opt_exclude {
+        Some(ExcludeSelectItem::Single(name)) => std::slice::from_ref(name),
+        Some(ExcludeSelectItem::Multiple(names)) => names,
+        None => &[],
+    }
+}
+
+fn exclude(options: &mut WildcardAdditionalOptions, name: ObjectName) {
+    let mut names = excluded(options).to_vec();
+    names.push(name);
+    options.opt_exclude = Some(ExcludeSelectItem::Multiple(names));
 }
 
 /// Returns true if the statements name the column of file names.

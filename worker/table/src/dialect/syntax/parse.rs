@@ -11,6 +11,7 @@ use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Toke
 use vivat_shared::table_output::Operation;
 use vivat_shared::threads;
 
+use super::by_key;
 use super::copy::{self, CopyTarget, Source};
 use super::error::Refusal;
 use super::tables::TableName;
@@ -216,6 +217,8 @@ fn parse(text: &str) -> Result<Vec<Parsed>, SqlError> {
             let refused = |refusal: Refusal| refusal.at(tokens[0].span.start).in_text(text);
             if let Some(translated) = upkeep::translate(tokens).map_err(refused)? {
                 parse_upkeep(text, &lines, translated)
+            } else if let Some(refusal) = by_key::refusal(tokens, &lines) {
+                Err(refused(refusal))
             } else if begin_with(tokens, "copy") {
                 parse_copy(text, &lines, tokens)
             } else {
@@ -262,7 +265,7 @@ fn parse_copy(all: &str, lines: &[&str], tokens: &[TokenWithSpan]) -> Result<Par
 }
 
 /// Returns the text between two places, whose lines and columns count from 1.
-fn between(lines: &[&str], start: Location, end: Location) -> String {
+pub(super) fn between(lines: &[&str], start: Location, end: Location) -> String {
     let from_0 = |number: u64| usize::try_from(number.saturating_sub(1)).unwrap_or(usize::MAX);
     let (first, last) = (from_0(start.line), from_0(end.line));
     let lines = lines.iter().enumerate().take(last + 1).skip(first);

@@ -7,6 +7,7 @@
 //! delete from 'lake/sales' s where s.id = 7  =>  select * from 'vivat:target' as s where s.id = 7
 //! ```
 
+use datafusion::arrow::compute::kernels::cast_utils::string_to_datetime;
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use vivat_shared::table_output::Operation;
@@ -30,6 +31,26 @@ pub struct Vacuum {
     pub is_dry_run: bool,
 }
 
+/// `restore`
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Restore {
+    /// The table's place, as it was typed.
+    pub table: String,
+    /// The version to which it returns.
+    pub point: RestorePoint,
+    /// Nothing is changed.
+    pub explains: bool,
+}
+
+/// How a restore names its version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestorePoint {
+    /// By its number.
+    Version(u64),
+    /// By a time at which it was the newest, in milliseconds since 1970.
+    TimeMs(i64),
+}
+
 /// `describe history`
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {
@@ -44,6 +65,7 @@ pub struct History {
 pub(super) enum Upkeep {
     /// `delete` or `optimize`.
     Rewrite(Operation),
+    Restore(RestorePoint),
     Vacuum {
         retain_hours: Option<u64>,
         is_dry_run: bool,
@@ -61,6 +83,9 @@ impl Upkeep {
             Self::Rewrite(Operation::Optimize) => "optimize 'TABLE' [where CONDITION]",
             Self::Rewrite(Operation::Vacuum) | Self::Vacuum { .. } => {
                 "vacuum 'TABLE' [retain N hours] [dry run]"
+            }
+            Self::Rewrite(Operation::Restore) | Self::Restore(_) => {
+                "restore 'TABLE' to version N` or `... to timestamp '2026-01-31 12:00:00'"
             }
             Self::History { .. } => "describe history 'TABLE' [limit N]",
         };
@@ -103,6 +128,10 @@ pub(super) fn translate(tokens: &[TokenWithSpan]) -> Result<Option<Translated>, 
             *retain_hours = rest.retention();
             *is_dry_run = rest.take("dry run");
         }
+        Upkeep::Restore(point) => match rest.restore_point() {
+            Some(named) => *point = named,
+            None => return Err(rest.blame(upkeep.usage())),
+        },
         Upkeep::History { limit } => *limit = rest.number_after("limit"),
     }
     if !rest.0.is_empty() {
@@ -187,6 +216,9 @@ impl Rest<'_> {
             return Some(Upkeep::History { limit: None });
         }
         self.take("explain");
+        if self.take("restore table") || self.take("restore") {
+            return Some(Upkeep::Restore(RestorePoint::Version(0)));
+        }
         if self.take("delete from") {
             return Some(Upkeep::Rewrite(Operation::Delete));
         }
@@ -195,9 +227,12 @@ impl Rest<'_> {
     }
 
     fn table(&mut self) -> Option<TableName> {
+        // Spark writes a path as delta.`/lake/sales`.
+        let is_path = self.take("delta .");
         let (first, rest) = self.0.split_first()?;
         let (name, inputs) = match &first.token {
             Token::SingleQuotedString(input) => (input.clone(), vec![input.clone()]),
+            Token::Word(word) if is_path => (word.value.clone(), vec![word.value.clone()]),
             Token::Word(word) => (word.value.clone(), Vec::new()),
             _ => return None,
         };
@@ -229,6 +264,34 @@ impl Rest<'_> {
         let number = next.token.to_string().parse().ok()?;
         self.0 = &self.0[2..];
         Some(number)
+    }
+
+    /// Reads `to version 3`, or Spark's `[to] version as of 3`, or the same with a timestamp.
+    fn restore_point(&mut self) -> Option<RestorePoint> {
+        let mut ahead = *self;
+        ahead.take("to");
+        let is_time = ahead.take("timestamp");
+        if !is_time && !ahead.take("version") {
+            return None;
+        }
+        ahead.take("as of");
+
+        let (value, rest) = ahead.0.split_first()?;
+        let point = match &value.token {
+            Token::SingleQuotedString(text) if is_time => {
+                // Arrow needs the seconds.
+                let time = string_to_datetime(&chrono::Utc, text)
+                    .or_else(|_| string_to_datetime(&chrono::Utc, &format!("{text}:00")))
+                    .ok()?;
+                RestorePoint::TimeMs(time.timestamp_millis().max(0))
+            }
+            Token::Number(text, _) | Token::SingleQuotedString(text) if !is_time => {
+                RestorePoint::Version(text.parse().ok()?)
+            }
+            _ => return None,
+        };
+        self.0 = rest;
+        Some(point)
     }
 
     /// Reads `retain 2 days`, and returns its hours.

@@ -25,7 +25,7 @@ use datafusion::common::DataFusionError;
 pub(crate) use self::fetch::Fetcher;
 pub(super) use self::index::{Index, Run, index_bytes};
 pub(super) use self::read::{Reading, whole};
-pub(crate) use self::write::{Divider, Writer};
+pub(crate) use self::write::{Divider, Writer, partition_of};
 
 /// The most rows in a frame, and in a batch that is made of frames.
 const FRAME_ROWS: usize = 8_192;

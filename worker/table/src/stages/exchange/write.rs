@@ -45,14 +45,20 @@ impl Divider {
                 let keys = evaluate_expressions_to_arrays(keys.iter(), batch)?;
                 let mut hashes = vec![0; batch.num_rows()];
                 create_hashes(&keys, REPARTITION_RANDOM_STATE.random_state(), &mut hashes)?;
-                // This scales the low half of a hash, without a division.
-                let scaled = |hash: u64| (((hash & 0xFFFF_FFFF) * count as u64) >> 32) as usize;
-                hashes.into_iter().map(scaled).collect()
+                hashes
+                    .into_iter()
+                    .map(|hash| partition_of(hash, count))
+                    .collect()
             }
             Self::Buckets(buckets) => buckets.buckets(batch, count)?,
             Self::Ranges(boundaries) => boundaries.ranges(batch)?,
         }))
     }
+}
+
+/// Scales the low half of a hash to one of `count` partitions, without a division.
+pub(crate) fn partition_of(hash: u64, count: usize) -> usize {
+    (((hash & 0xFFFF_FFFF) * count as u64) >> 32) as usize
 }
 
 /// The run of a partition in the current section.
@@ -107,11 +113,21 @@ impl<W: Write> Writer<W> {
     }
 
     pub(crate) fn write(&mut self, batch: RecordBatch) -> Result<()> {
+        match self.divider.partitions(&batch, self.runs.len())? {
+            Some(partitions) => self.write_into(batch, &partitions),
+            None => self.write_grouped(&batch, vec![batch.num_rows()]),
+        }
+    }
+
+    /// Writes each row into the partition that the caller has chosen for it.
+    pub(crate) fn write_into(&mut self, batch: RecordBatch, partitions: &[usize]) -> Result<()> {
+        let (batch, ends) = grouped(batch, partitions, self.runs.len())?;
+        self.write_grouped(&batch, ends)
+    }
+
+    /// `ends` says where the rows of each partition end.
+    fn write_grouped(&mut self, batch: &RecordBatch, ends: Vec<usize>) -> Result<()> {
         let rows = batch.num_rows();
-        let (batch, ends) = match self.divider.partitions(&batch, self.runs.len())? {
-            Some(partitions) => grouped(batch, &partitions, self.runs.len())?,
-            None => (batch, vec![rows]),
-        };
         let sources = batch
             .columns()
             .iter()

@@ -32,7 +32,8 @@ use vivat_shared::stage::StageInput;
 pub(super) use self::columns::{drops_unmatched, in_input_columns};
 pub(super) use self::place::add_key_filters;
 pub(super) use self::predicate::KeyTest;
-use self::set::{KeySet, is_ordered};
+pub(super) use self::set::KeySet;
+use self::set::is_ordered;
 pub(super) use self::stage::add_stages;
 use super::{Node, Role};
 

@@ -120,6 +120,7 @@ fn source(stages: &[Stage], address: &Address, column: usize, is_whole: bool) ->
         | Role::Ranges { .. }
         | Role::Boundaries(_)
         | Role::KeySets
+        | Role::MergePhase { .. }
         | Role::Buckets { .. }
         | Role::Undivided => return None,
         Role::Each | Role::Broadcast | Role::FirstTask => {

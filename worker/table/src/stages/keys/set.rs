@@ -51,7 +51,7 @@ pub(super) fn keys_of(column: &ArrayRef) -> Result<Int64Array> {
 }
 
 #[derive(derive_more::Debug)]
-pub(super) struct KeySet {
+pub(in crate::stages) struct KeySet {
     /// The least and the greatest key, unless there is none.
     bounds: Option<(i64, i64)>,
     kind: Kind,
@@ -94,7 +94,7 @@ impl Kind {
 }
 
 impl KeySet {
-    pub(super) fn new(keys: &[i64], bitmap_bytes_max: usize) -> Self {
+    pub(in crate::stages) fn new(keys: &[i64], bitmap_bytes_max: usize) -> Self {
         let bounds = keys.iter().copied().min().zip(keys.iter().copied().max());
         let (min, max) = bounds.unwrap_or_default();
         let span = max.abs_diff(min);
@@ -176,7 +176,7 @@ impl KeySet {
     }
 
     /// Returns for each key whether the set may have it.
-    pub(super) fn test(&self, keys: &[i64]) -> BooleanBuffer {
+    pub(in crate::stages) fn test(&self, keys: &[i64]) -> BooleanBuffer {
         BooleanBuffer::collect_bool(keys.len(), |row| {
             let (word, bits) = self.kind.locate(keys[row]);
             self.words[word] & bits == bits

@@ -140,6 +140,7 @@ fn attempt(
         parameters: &order.parameters,
         scratch: &order.scratch,
         memory_bytes: order.memory_bytes,
+        skipped_max: order.skipped_max,
         // The worker kills the process instead.
         cancel: &CancelFlag::default(),
     };

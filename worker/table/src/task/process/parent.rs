@@ -60,6 +60,7 @@ impl Isolated {
             parameters: setting.parameters.clone(),
             scratch: setting.scratch.to_owned(),
             memory_bytes: setting.memory_bytes,
+            skipped_max: setting.skipped_max,
             work,
         };
         let (socket, pid) = self

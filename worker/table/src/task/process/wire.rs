@@ -35,6 +35,7 @@ pub(super) struct Order {
     pub(super) parameters: BTreeMap<String, String>,
     pub(super) scratch: PathBuf,
     pub(super) memory_bytes: usize,
+    pub(super) skipped_max: u64,
     pub(super) work: Work,
 }
 

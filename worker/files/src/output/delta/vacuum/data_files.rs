@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use percent_encoding::percent_decode_str;
 use vivat_engine::delta_log::Entry;
 
-use crate::results::{MANIFEST, folders_of};
+use crate::results::{JOB_MARKER, MANIFEST, SUCCESS, folders_of};
 
 /// A folder that has one of these is another table, or the result of a job.
 const FOREIGN_MARKS: [&str; 4] = ["_delta_log", "_vivat", "_pending", MANIFEST];
@@ -51,6 +51,14 @@ impl NamedFiles {
             .filter_map(|entry| foreign_folder(&entry.name))
             .collect();
 
+        // Spark leaves this marker in partitions, too. So it protects no file that the log names.
+        let results: HashSet<&str> = listed
+            .iter()
+            .filter_map(|entry| entry.name.rsplit_once('/'))
+            .filter(|(_, name)| *name == SUCCESS || name.starts_with(JOB_MARKER))
+            .map(|(folder, _)| folder)
+            .collect();
+
         let mut unneeded = UnneededFiles::default();
         for entry in listed {
             let path = entry.name.as_str();
@@ -64,7 +72,9 @@ impl NamedFiles {
             }
             if earlier.contains(path) {
                 unneeded.expired.push(entry);
-            } else if looks_like_data(path) {
+            } else if looks_like_data(path)
+                && !folders_of(path).any(|folder| results.contains(folder))
+            {
                 unneeded.unnamed.push(entry);
             }
         }
@@ -73,7 +83,7 @@ impl NamedFiles {
 }
 
 /// Returns the path below the table that a plain relative URI names. Any other matches no file.
-fn resolve(uri: &str) -> String {
+pub(super) fn resolve(uri: &str) -> String {
     percent_decode_str(uri.trim_start_matches("./"))
         .decode_utf8_lossy()
         .into_owned()
@@ -102,6 +112,11 @@ fn is_data_folder(name: &str) -> bool {
     let is_random =
         name.len() == RANDOM_PREFIX_BYTES && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
     is_random || name == CHANGE_FEED_FOLDER || (name.contains('=') && !name.starts_with('.'))
+}
+
+/// Returns true if a vacuum would take a file at this path below a table for a writer's leftover.
+pub fn is_taken_for_leftover(path: &str) -> bool {
+    looks_like_data(path) && !is_hidden(path)
 }
 
 /// Returns true if a writer of the table could have left this file, by its name and its place.

@@ -5,10 +5,10 @@ use std::io;
 use std::time::Duration;
 
 use vivat_engine::delta_log::{DeltaLog, Entry};
-use vivat_engine::delta_upkeep::Retention;
-use vivat_shared::delta::log_version;
 
-use super::data_files::NamedFiles;
+use super::data_files::{NamedFiles, resolve};
+use crate::output::delta::checkpoint::JOB_AGE_MS_MAX;
+use crate::output::delta::intents::Intent;
 use crate::output::delta::writer::{RECEIPT_FOLDER, receipt_name};
 use crate::output::delta::{PENDING_FOLDER, ledger};
 
@@ -117,21 +117,29 @@ impl Inventory {
             .collect()
     }
 
-    /// Returns the log before the last checkpoint that is older than both retentions. The oldest
-    /// file comes first, so that the log never has a gap.
-    pub(super) fn expired_log(&self, retention: Retention) -> io::Result<Vec<String>> {
-        let start_ms = retention
-            .log
-            .map(|span| self.time_before(span.max(retention.files)));
-        let Some(version) = start_ms.and_then(|start_ms| self.version_at(start_ms)) else {
-            return Ok(Vec::new());
-        };
-        let checkpoint = self.log.checkpoint_up_to(version)?.unwrap_or(0);
-        Ok(self
-            .listed
+    /// Returns the earliest version to which an unfinished restore returns, by these notes.
+    pub(super) fn restored_version(&self, notes: &[Entry]) -> Option<u64> {
+        notes
             .iter()
-            .filter(|entry| log_version(&entry.name).is_some_and(|version| version < checkpoint))
-            .map(|entry| entry.name.clone())
-            .collect())
+            .filter(|note| note.modified_ms >= self.now_ms - JOB_AGE_MS_MAX)
+            .filter_map(|note| match Intent::from_note(note)? {
+                Intent::Restore { version, next } => (next > self.newest).then_some(version),
+                Intent::Vacuum { .. } => None,
+            })
+            .min()
+    }
+
+    /// Reads the versions that have come meanwhile. Returns true if one may name any of the files.
+    pub(super) fn is_any_named_again(&mut self, files: &[String]) -> io::Result<bool> {
+        let latest = self.log.refresh()?.unwrap_or(0);
+        let versions: Vec<u64> = (self.newest + 1..=latest).collect();
+        let mut named = HashSet::new();
+        for commit in self.log.commits(&versions)? {
+            let Some(commit) = commit else {
+                return Ok(true);
+            };
+            named.extend(commit.uris.iter().map(|uri| resolve(uri)));
+        }
+        Ok(files.iter().any(|file| named.contains(file)))
     }
 }

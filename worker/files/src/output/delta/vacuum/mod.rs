@@ -4,11 +4,12 @@
 //! It lists the folder first, and reads the log then, so that it knows every commit of a listed
 //! file but those still to come. Those are of running jobs, whose files stay for seven days.
 //!
-//! It decides on all files before it deletes one, and adds no version. So an attempt may be killed
+//! It decides on all files before it deletes one, and changes no row. So an attempt may be killed
 //! at any moment, or run beside another.
 
 mod data_files;
 mod inventory;
+mod old_log;
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
@@ -23,13 +24,18 @@ use vivat_shared::job::JobSpec;
 use vivat_shared::query::{DRY_RUN, PROGRAM, RETAIN_HOURS};
 use vivat_shared::table_output::{Operation, TableOutput};
 
+pub use self::data_files::is_taken_for_leftover;
 use self::inventory::{Inventory, References};
+use self::old_log::OldLog;
 use super::checkpoint::{JOB_AGE_MS_MAX, clock_ms};
+use super::intents::Intent;
 use super::ledger::{self, Ledger};
 use super::{DeltaTable, PENDING_FOLDER};
 use crate::output::faults::point;
 
 const HOUR_SECONDS: u64 = 3_600;
+/// How often restores may make a vacuum decide again.
+const DECISIONS_MAX: u32 = 4;
 /// The names of deleted files must fit into a detail.
 const SHOWN_NAMES_BYTES_MAX: usize = 3_000;
 
@@ -67,7 +73,7 @@ struct Garbage {
     data: Vec<String>,
     ledgers: Vec<String>,
     /// It goes last, because it tells the next attempt which of the other files have expired.
-    log: Vec<String>,
+    log: Option<OldLog>,
     report: Vacuumed,
 }
 
@@ -81,25 +87,74 @@ impl DeltaTable {
     /// Deletes what no kept version needs, unless this is a dry run.
     pub fn vacuum(&self, request: VacuumRequest) -> Result<Vacuumed, FailureCause> {
         let failed = |error: io::Error| self.cause(&error);
-        let inventory = self.take_inventory(request)?;
-        let retention = self.retention(inventory.log.as_ref(), request)?;
-        let mut garbage = self
-            .find_garbage(&inventory, retention)
-            .map_err(|error| self.unreadable(&error))?;
-        garbage.report.dry_run = request.is_dry_run;
-        if request.is_dry_run {
-            return Ok(garbage.report);
-        }
-
-        for names in [garbage.notes, garbage.data, garbage.ledgers, garbage.log] {
-            point("table-sweep").map_err(failed)?;
-            if !names.is_empty() {
-                // Later, a restored or a new table may need these names.
-                self.gate.pass().map_err(failed)?;
+        for _ in 0..DECISIONS_MAX {
+            let mut inventory = self.take_inventory(request)?;
+            let retention = self.retention(inventory.log.as_ref(), request)?;
+            let mut garbage = self
+                .find_garbage(&inventory, retention)
+                .map_err(|error| self.unreadable(&error))?;
+            garbage.report.dry_run = request.is_dry_run;
+            if request.is_dry_run {
+                return Ok(garbage.report);
             }
-            self.store.remove_with_folders(names).map_err(failed)?;
+
+            self.delete(garbage.notes).map_err(failed)?;
+            let mut report = garbage.report;
+            if !self
+                .delete_unless_restored(&mut inventory, garbage.data, report.oldest_version)
+                .map_err(failed)?
+            {
+                continue;
+            }
+            self.delete(garbage.ledgers).map_err(failed)?;
+            let mut names = Vec::new();
+            if let Some(old) = garbage.log {
+                report.log_files -= old.count();
+                (names, report.added_version) =
+                    old.replace(self, inventory.log.as_mut()).map_err(failed)?;
+                report.log_files += names.len() as u64;
+            }
+            self.delete(names).map_err(failed)?;
+            return Ok(report);
         }
-        Ok(garbage.report)
+        Err(FailureCause::table_changed(
+            &self.display,
+            "other jobs have restored it again and again",
+        ))
+    }
+
+    fn delete(&self, names: Vec<String>) -> io::Result<()> {
+        point("table-sweep")?;
+        if !names.is_empty() {
+            // Later, a restored or a new table may need these names.
+            self.gate.pass()?;
+        }
+        self.store.remove_with_folders(names)
+    }
+
+    /// Deletes data files. Returns false instead if a restore has begun that may need them.
+    fn delete_unless_restored(
+        &self,
+        inventory: &mut Inventory,
+        files: Vec<String>,
+        oldest_kept: u64,
+    ) -> io::Result<bool> {
+        if files.is_empty() {
+            return self.delete(files).map(|()| true);
+        }
+        let note = Intent::Vacuum { oldest_kept }.announce(self)?;
+        // The notes come first, because a restore deletes its note after its commit.
+        let is_needed = self.store.list(PENDING_FOLDER, "").and_then(|notes| {
+            let restored = inventory.restored_version(&notes);
+            Ok(restored.is_some_and(|version| version < oldest_kept)
+                || inventory.is_any_named_again(&files)?)
+        });
+        // Only a deletion that fails keeps the note, because its requests may yet take effect.
+        if matches!(is_needed, Ok(false)) {
+            self.delete(files)?;
+        }
+        self.store.remove_all(vec![note])?;
+        Ok(!is_needed?)
     }
 
     /// Tells a damaged log from a store that fails, which is tried again.
@@ -112,7 +167,7 @@ impl DeltaTable {
         ))
     }
 
-    fn open_existing(&self) -> Result<(Box<dyn DeltaLog>, u64), FailureCause> {
+    pub(super) fn open_existing(&self) -> Result<(Box<dyn DeltaLog>, u64), FailureCause> {
         let mut log = delta_log::open(self.store.clone()).map_err(|error| self.cause(&error))?;
         match log.refresh() {
             Ok(Some(version)) => Ok((log, version)),
@@ -195,7 +250,13 @@ impl DeltaTable {
 
     fn find_garbage(&self, inventory: &Inventory, retention: Retention) -> io::Result<Garbage> {
         let start_ms = inventory.time_before(retention.files);
-        let oldest = inventory.version_at(start_ms);
+        let retained = inventory.version_at(start_ms);
+        let first = inventory.committed_ms.keys().next().copied();
+        let restored_version = inventory
+            .restored_version(&inventory.listed)
+            .filter(|version| Some(*version) < retained.or(first));
+        let oldest = restored_version.or(retained);
+        let oldest_version = oldest.or(first).unwrap_or(0);
         let references = inventory.references(oldest, start_ms)?;
         let abandoned_ms = start_ms.min(inventory.now_ms - JOB_AGE_MS_MAX);
 
@@ -208,16 +269,16 @@ impl DeltaTable {
 
         let notes = inventory.notes_before(abandoned_ms);
         let ledgers = self.unneeded_ledgers(inventory, &references, abandoned_ms)?;
-        let log = inventory.expired_log(retention)?;
+        let log = OldLog::find(inventory, retention, oldest_version)?;
         let report = Vacuumed {
             dry_run: false,
             files: data.len() as u64,
             bytes: data.iter().map(|file| file.bytes).sum(),
             first_files: first_names(&data),
-            log_files: (notes.len() + ledgers.len() + log.len()) as u64,
-            oldest_version: oldest
-                .or(inventory.committed_ms.keys().next().copied())
-                .unwrap_or(0),
+            log_files: (notes.len() + ledgers.len()) as u64 + log.as_ref().map_or(0, OldLog::count),
+            oldest_version,
+            restored_version,
+            added_version: None,
             newest_version: inventory.newest,
             uncommitted_files: young.len() as u64,
         };

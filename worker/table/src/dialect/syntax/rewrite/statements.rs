@@ -13,8 +13,8 @@ use crate::dialect::syntax::parse::{IfExists, Kind};
 
 pub(super) fn not_a_query() -> Refusal {
     Refusal::new(format!(
-        "only queries and views are supported, and `delete from`, `optimize` and `vacuum` of a \
-         Delta table; to keep a result, {}",
+        "only queries and views are supported, and `delete from`, `optimize`, `restore` and \
+         `vacuum` of a Delta table; to keep a result, {}",
         advice::WRITE
     ))
 }

@@ -1,0 +1,120 @@
+"""A job that removes rows refuses what a query would guess or pass over."""
+
+from __future__ import annotations
+
+import shlex
+import subprocess
+from datetime import date
+from pathlib import Path
+
+import pyarrow
+import pytest
+from deltalake import DeltaTable, QueryBuilder, write_deltalake
+
+from vivat.command import binary
+
+CODES = ["42", "0042", "1.1", "1.10"]
+INTO = ["--output=lake", "--parts-format=delta"]
+
+
+@pytest.fixture(autouse=True)
+def lake(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.chdir(tmp_path)
+    columns = {"code": CODES, "n": [1, 2, 3, None], "day": [date(2026, 1, 1)] * 4}
+    write_deltalake("lake", pyarrow.table(columns))
+    Path("list.csv").write_text("Code\n42\n1.10\n")
+
+
+def sql(*words: str, code: int = 0) -> str:
+    ended = subprocess.run([binary(), "sql", "-q", *words], capture_output=True, text=True)
+    assert ended.returncode == code, (words, ended.stderr)
+    return ended.stdout + ended.stderr
+
+
+def removed() -> set[str]:
+    rows = QueryBuilder().register("t", DeltaTable("lake")).execute("select code from t")
+    return set(CODES) - set(pyarrow.table(rows.read_all())["code"].to_pylist())
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "code in (select cast(code as text) from 'list.csv')",
+        "code not in (select id from 'keep.jsonl' union select '0042')",
+        "code in (select code from 'lake' join 'list.csv' using (code))",
+        "code in (select code from 'list.csv' l where exists (from 'lake' where code = l.code))",
+    ],
+)
+def test_list_of_digits_is_read_as_written_beside_texts(condition: str) -> None:
+    Path("keep.jsonl").write_text('{"id":1.1}\n{"id":7.25}\n')
+    sql(f"delete from 'lake' where {condition}")
+    assert removed() == {"42", "1.10"}
+
+
+def test_conditions_that_need_a_guess_are_refused_but_queries_take_them() -> None:
+    Path("padded.csv").write_text("name,id\na, 42\n")
+    for condition, message in [
+        ("n = ''", "`n is null`"),
+        ("n <> (select '')", "`n is null`"),
+        ("n in (select n from 'lake' where day <> 'null')", "`day is null`"),
+        ("code = 42", "`code` is text"),
+        ("code in (select n from 'lake')", "`code` is text"),
+        ("code not in (select id from 'padded.csv')", "blanks"),
+        ("n = 1.23457e17", "several values"),
+    ]:
+        assert message in sql(f"delete from 'lake' where {condition}", code=2), condition
+    assert "is null" in sql("from 'lake' limit 1", *INTO, "--replace-where=day <> ''", code=2)
+    assert DeltaTable("lake").version() == 0
+    assert sql("select code from 'lake' where n = ''") == "code\n1.10\n"
+
+
+def test_column_of_changes_without_values_may_be_compared_with_a_number() -> None:
+    Path("changes.csv").write_text("code,n,day,gone\n42,5,2026-01-02,\n")
+    assert "replaces 1" in sql(
+        "from 'changes.csv'", *INTO, "--merge-on=code", "--delete-where=gone=1"
+    )
+
+
+def test_list_of_no_bytes_removes_nothing() -> None:
+    Path("keep").mkdir()
+    Path("keep/1.csv").write_text("n\n1\n")
+    Path("keep/2.csv.gz").touch()
+    Path("keep.csv").touch()
+    for keep in ["keep", "keep.csv"]:
+        assert "no bytes" in sql(f"delete from 'lake' where n not in (from '{keep}')", code=1)
+
+
+def test_input_that_is_cut_off_removes_nothing() -> None:
+    # The cut is beyond the sample, so that only a task meets it.
+    Path("cut.jsonl").write_text("".join(f'{{"n":{n}}}\n' for n in range(3, 2_000)) + '{"n":')
+    Path("cut.csv").write_text("n,code\n1,a\n2")
+    for words in [
+        ["delete from 'lake' where n not in (from 'cut.jsonl')"],
+        ["from 'cut.jsonl'", *INTO, "--replace-where=true", "--split-size=8KiB"],
+        ["from 'cut.csv'", *INTO, "--replace-where=true", "--skip-bad-records=9"],
+    ]:
+        assert "it is cut off" in sql(*words, code=1), words
+    assert DeltaTable("lake").version() == 0
+
+
+def test_bad_records_of_all_files_count_against_the_limit() -> None:
+    for name in ("keep-1.csv", "keep-2.csv"):
+        Path(name).write_text("n,note\n1,a\n2\n7,b\n")
+    statement = "delete from 'lake' where n not in (select n from 'keep-*.csv')"
+    assert "fewer fields" in sql(statement, code=1)
+    assert "2 bad records" in sql(statement, "--skip-bad-records=1", code=1)
+    sql(statement, "--skip-bad-records=2")
+    assert removed() == {"1.1"}
+
+
+def test_quiet_removal_prints_the_line_that_undoes_it() -> None:
+    assert sql("delete from 'lake' where n = 9") == ""
+    count, undo = sql("delete from t where n < 3", "--table=t=lake").splitlines()
+    assert count == "version 1 removes 2 rows"
+    sql(shlex.split(undo)[-1])
+    assert removed() == set()
+
+
+def test_filename_goes_with_the_options_of_a_star() -> None:
+    for items in ("* replace (1 as code), filename", "1 as code, t.filename, t.* exclude (code)"):
+        assert sql(f"select {items} from 'list.csv' t limit 1").endswith("\n1,list.csv\n")

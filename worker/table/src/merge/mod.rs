@@ -1,0 +1,158 @@
+//! `--merge-on`: the rows of a query replace the rows of a Delta table that have the same key.
+//!
+//! A row of the query is a *change*. The query runs once, and its rows are stored. Only keys and
+//! the numbers of their rows are shuffled. Matching them gives *marks*: the old rows that go, and
+//! the changes that are not written. So all rows keep their order, and the files of a table that is
+//! ordered by its key keep their narrow statistics.
+//!
+//! This module has the rules. `stages/merge` has the stages that apply them.
+
+mod inputs;
+mod keys;
+mod marks;
+mod matching;
+mod range;
+
+use datafusion::arrow::array::{BooleanArray, RecordBatch};
+use datafusion::arrow::buffer::BooleanBuffer;
+use datafusion::arrow::datatypes::Schema;
+use datafusion::common::Result;
+use vivat_shared::details::UnstoredColumn;
+use vivat_shared::query::DELETE_WHERE;
+use vivat_shared::shown::{shown, thousands};
+use vivat_shared::table_output::MergeOptions;
+
+pub(crate) use self::inputs::check_columns_of_files;
+pub(crate) use self::keys::{KeyColumns, KeyRows, RowId};
+pub(crate) use self::marks::{Mark, MarkedRows, Marks};
+pub(crate) use self::matching::Matcher;
+pub(crate) use self::range::KeyRange;
+use crate::plan::script::{PlanInputs, Script};
+use crate::removal::{Condition, OldFiles, plan_flag_condition};
+use crate::sink::{TableLayout, Unwritable, unknown};
+
+/// The plan of a merge.
+#[derive(Debug)]
+pub(crate) struct Merge {
+    pub(crate) keys: KeyColumns,
+    /// `None` if the job creates the table.
+    pub(crate) old: Option<OldFiles>,
+    /// The columns of the query that only `--delete-where` needs.
+    pub(crate) unstored: Vec<UnstoredColumn>,
+    layout: TableLayout,
+    delete_where: Option<DeleteWhere>,
+}
+
+#[derive(Debug)]
+struct DeleteWhere {
+    condition: Condition,
+    /// The columns that it reads.
+    operands: Schema,
+}
+
+impl Merge {
+    /// Returns `None` unless the job has `--merge-on`. `layout` is that of the query's rows.
+    pub(crate) async fn plan(
+        script: &Script,
+        plan_inputs: &PlanInputs,
+        layout: &TableLayout,
+    ) -> Result<Option<Self>> {
+        let Some(output) = script.table.as_ref().map(|table| &table.output) else {
+            return Ok(None);
+        };
+        let Some(options) = &output.merge else {
+            return Ok(None);
+        };
+        let columns = layout.with_extra_columns();
+        let keys = KeyColumns::new(options, &layout.schema, &columns)?;
+        // A delete needs only its key, so the tasks check this for the other changes.
+        if options.delete_where.is_none() {
+            check_has_all_columns(layout)?;
+        }
+
+        let mut delete_where = None;
+        if let Some(text) = &options.delete_where {
+            let (condition, _) =
+                plan_flag_condition(script, (DELETE_WHERE, text), &columns, plan_inputs).await?;
+            let operands = columns.project(&condition.positions(columns.fields()))?;
+            delete_where = Some(DeleteWhere {
+                condition,
+                operands,
+            });
+        }
+
+        let mut unstored = Vec::new();
+        if !output.adds_columns {
+            for extra in &columns.fields()[layout.schema.fields().len()..] {
+                let name = extra.name().clone();
+                let is_operand = delete_where
+                    .as_ref()
+                    .is_some_and(|deletes| deletes.operands.index_of(&name).is_ok());
+                // Later merges compare their changes with the stored value of `--newest-by`.
+                if !is_operand || keys.compared().index_of(&name).is_ok() {
+                    return Err(Unwritable(unknown(&name)).into());
+                }
+                unstored.push(UnstoredColumn { name });
+            }
+        }
+
+        Ok(Some(Self {
+            keys,
+            old: OldFiles::for_merge(script, plan_inputs, join_condition(options))?,
+            unstored,
+            layout: layout.clone(),
+            delete_where,
+        }))
+    }
+
+    /// Returns the keys of some changes, with the table's types. The first has the id `first`.
+    pub(crate) fn keys_of_changes(&self, changes: &RecordBatch, first: RowId) -> Result<KeyRows> {
+        let compared = self.layout.convert_some(changes, self.keys.compared())?;
+        self.keys.check_nulls(&compared, changes)?;
+        let deletes = match &self.delete_where {
+            Some(DeleteWhere {
+                condition,
+                operands,
+            }) => condition.matches(&self.layout.convert_some(changes, operands)?)?,
+            None => BooleanArray::from(BooleanBuffer::new_unset(changes.num_rows())),
+        };
+        if deletes.false_count() > 0 {
+            check_has_all_columns(&self.layout)?;
+        }
+        self.keys.rows(compared.columns(), first, deletes)
+    }
+
+    /// Says in one line what it does.
+    pub(crate) fn outline(&self) -> String {
+        let key = self.keys.names().join(", ");
+        match &self.old {
+            Some(old) => format!(
+                "merge on {key}: rewrite those of {} files that have a changed key",
+                thousands(old.logged.len() as u64)
+            ),
+            None => format!("merge on {key}: create the table"),
+        }
+    }
+}
+
+/// Refuses a query that lacks a column, because its rows would erase the old values.
+fn check_has_all_columns(layout: &TableLayout) -> Result<(), Unwritable> {
+    let Some(absent) = layout.absent_columns().next() else {
+        return Ok(());
+    };
+    let name = shown(absent.name());
+    Err(Unwritable(format!(
+        "the query lacks `{name}`, and --merge-on replaces whole rows: to keep the old values, \
+         take them from the table with a left join; to erase them, select `null as {name}`"
+    )))
+}
+
+/// Returns the condition that the table's history shows, as other writers spell it.
+fn join_condition(options: &MergeOptions) -> String {
+    let terms: Vec<_> = options
+        .on
+        .iter()
+        .map(|name| format!("target.{name} = source.{name}"))
+        .collect();
+    terms.join(" AND ")
+}

@@ -1,0 +1,136 @@
+//! Refuses a damaged input in a job that removes rows.
+//!
+//! A query answers from the records that it can read, and remarks on the others. A removal would
+//! take the missing records for rows that must go. Scans do the check, so it costs no further pass,
+//! and files that the query skips by their folders do not count.
+
+use vivat_engine::{EngineError, FileSplit, WholeFile};
+use vivat_shared::attempt::Counters;
+use vivat_shared::compat::Figures;
+use vivat_shared::passed_over::PassedOver;
+use vivat_shared::shown::thousands;
+
+use super::{InspectedInput, Settings, half_copied, no_table};
+
+/// The reasons for which a record or a part of it is lost. A repeated header loses nothing.
+const LOSSES: [PassedOver; 3] = [
+    PassedOver::NoLogLine,
+    PassedOver::ShortRow,
+    PassedOver::NoHeader,
+];
+
+const BINARY_SUFFIXES: [&str; 7] = [
+    ".parquet", ".arrow", ".feather", ".gz", ".zst", ".bz2", ".xz",
+];
+
+/// How much damage a removal accepts in one of its inputs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DamageLimit {
+    /// The value of `--skip-bad-records`, which is for all inputs together.
+    pub(crate) skipped_max: u64,
+    /// JSON lines may end within a record, because a later load goes on there.
+    pub(crate) is_continued: bool,
+}
+
+/// Fails if the reader of a split has lost more than the settings allow.
+pub(super) fn check_split(
+    split: &FileSplit,
+    counters: &Counters,
+    settings: &Settings,
+) -> Result<(), EngineError> {
+    let Some(limit) = settings.damage_limit else {
+        return Ok(());
+    };
+    let (figures, file) = (Figures(counters), &split.whole.file);
+
+    let has_half_object = figures.passed_over(PassedOver::CutOff) > 0 && !limit.is_continued;
+    let has_half_row = losses(counters, settings).next().is_some()
+        && half_copied::has_half_row(&split.whole, split.reading.table)?;
+    if has_half_object || has_half_row {
+        let detail = "it is cut off within a record, so no rows were removed: run the job again \
+                      when the file is complete";
+        return Err(no_table(&file.display, detail.to_owned()));
+    }
+
+    let Some((reason, count)) =
+        losses(counters, settings).find(|(_, count)| *count > limit.skipped_max)
+    else {
+        return Ok(());
+    };
+    let detail = format!(
+        "{} {} {}; so no rows were removed: {}, or accept up to N such records with \
+         --skip-bad-records N",
+        thousands(count),
+        reason.unit(count),
+        reason.said(count),
+        reason.remedy().unwrap_or("correct the file"),
+    );
+    Err(no_table(&file.display, detail))
+}
+
+/// Fails for a file of no bytes that a failed export may have left.
+///
+/// An empty text is a usual part of a larger input, and a manifest vouches for the parts of a
+/// result. But no Parquet, Arrow or compressed file is ever empty.
+pub(super) fn check_empty_files(
+    empty: &[WholeFile],
+    has_other_files: bool,
+    settings: &Settings,
+) -> Result<(), EngineError> {
+    let Some(limit) = settings.damage_limit else {
+        return Ok(());
+    };
+    if limit.is_continued || limit.skipped_max > 0 {
+        return Ok(());
+    }
+    for whole in empty {
+        let name = &whole.file.display;
+        let is_binary = BINARY_SUFFIXES
+            .iter()
+            .any(|suffix| name.to_lowercase().ends_with(suffix));
+        if whole.file.bytes == 0 && whole.result.is_none() && (is_binary || !has_other_files) {
+            let detail = "it has no bytes, so no rows were removed: run the job again when the \
+                          file is complete, or accept empty files with --skip-bad-records 1";
+            return Err(no_table(name, detail.to_owned()));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if all inputs together have more bad records than `--skip-bad-records` allows.
+///
+/// No scan knows that sum. So with this flag, the plan must have read all records.
+pub(crate) fn check_skipped_total(tables: &[InspectedInput]) -> Result<(), EngineError> {
+    let mut total = 0;
+    for table in tables {
+        let Some(limit) = table
+            .settings
+            .damage_limit
+            .filter(|limit| limit.skipped_max > 0)
+        else {
+            continue;
+        };
+        total += losses(&table.findings.observed.counters, &table.settings)
+            .map(|(_, count)| count)
+            .sum::<u64>();
+        if total > limit.skipped_max {
+            let detail = format!(
+                "the job has {} bad records, but may skip only {}, so no rows were removed: \
+                 correct them, or raise --skip-bad-records",
+                thousands(total),
+                thousands(limit.skipped_max),
+            );
+            return Err(no_table(table.name(), detail));
+        }
+    }
+    Ok(())
+}
+
+/// Returns each reason for which records were lost, with their number.
+fn losses(counters: &Counters, settings: &Settings) -> impl Iterator<Item = (PassedOver, u64)> {
+    LOSSES
+        .into_iter()
+        .filter(move |reason| *reason != PassedOver::NoHeader || !settings.columns.states_header)
+        .map(move |reason| (reason, Figures(counters).passed_over(reason)))
+        .filter(|(_, count)| *count > 0)
+}
