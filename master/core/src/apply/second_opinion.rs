@@ -148,6 +148,9 @@ pub(super) fn settle_opinions(state: &mut State, task: TaskId, witness: WorkerId
     if state.level < Level::V0_6 {
         return;
     }
+    if task.kind == TaskKind::Plan {
+        forget_misses(state, task.round.job, witness, run);
+    }
     let Some(active) = state.active_mut(task.round.job) else {
         return;
     };
@@ -167,6 +170,23 @@ pub(super) fn settle_opinions(state: &mut State, task: TaskId, witness: WorkerId
         {
             overrule(state, task.round.job, &opinion, subject, witness);
         }
+    }
+}
+
+/// Forgets that a worker has missed the places which its plan has now seen. A file may have arrived
+/// between two plans, and that must not fail a later job whose folder is really empty.
+fn forget_misses(state: &mut State, job: JobId, planner: WorkerId, run: &RunReport) {
+    let Some(spec) = state.job(job).map(|job| &job.spec) else {
+        return;
+    };
+    let absent = absences(run);
+    let mut seen = state.health.missed_by(planner, state.age_ms);
+    seen.retain(|place| {
+        let is_input = spec.inputs.iter().any(|input| input.display == *place);
+        (is_input || spec.output.display(job) == *place) && !absent.contains(place)
+    });
+    for place in seen {
+        state.health.note_seen(planner, &place);
     }
 }
 

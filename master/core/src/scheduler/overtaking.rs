@@ -10,7 +10,7 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch};
 
 use super::permission::suits;
-use super::turns::{OwnerTurns, early_reduces};
+use super::turns::{OwnerTurns, early_reduces, jobs_with_early_reduces};
 use crate::state::{Job, Lane, State, Turn, Worker};
 
 /// An owner's first job that is waiting for a slot.
@@ -28,11 +28,12 @@ pub fn overtaken(
     state: &State,
     not_started: &[(WorkerEpoch, Vec<AttemptId>)],
 ) -> Vec<(WorkerEpoch, Vec<AttemptId>)> {
-    let mut claims = claims(state);
+    let early = jobs_with_early_reduces(state);
+    let mut claims = claims(state, &early);
     if claims.is_empty() {
         return Vec::new();
     }
-    let granted = |owner| OwnerTurns::new(state, owner, Lane::Work).running;
+    let granted = |owner| OwnerTurns::new(state, owner, Lane::Work, &early).running;
     let mut running: BTreeMap<&Option<Name>, u32> = BTreeMap::new();
     for claim in &claims {
         let owner = &claim.job.owner;
@@ -79,13 +80,13 @@ pub fn overtaken(
 }
 
 /// Returns the first waiting job of each owner. Empty if there is only one job.
-fn claims(state: &State) -> Vec<Claim<'_>> {
+fn claims<'s>(state: &'s State, early: &[&Job]) -> Vec<Claim<'s>> {
     let jobs: u32 = state.owners.parts().map(|part| part.usage.jobs).sum();
     if jobs < 2 {
         return Vec::new();
     }
     let first = |(owner, _)| {
-        OwnerTurns::new(state, owner, Lane::Work)
+        OwnerTurns::new(state, owner, Lane::Work, early)
             .filter_map(|turn| Claim::new(state.job(turn.job)?, turn))
             .find(|claim| claim.idle > 0)
     };

@@ -67,8 +67,14 @@ pub(crate) fn grant_terms(
         Some(_) => Vec::new(),
         None => subjects(&[Claim::Missing, Claim::Unusable]),
     };
-    let could_look =
-        |other: &Worker| other.id != worker && other.is_registered() && other.can_read_for(job);
+    // A lost worker counts, too: it may be the only one that has the mount.
+    let could_look = |other: &Worker| {
+        other.id != worker
+            && other.can_read_for(job)
+            && (!other.is_registered() || other.has_secrets_for(job))
+            && !state.stopped.contains(&other.id)
+            && !opinions.overruled.contains(&other.id)
+    };
     Some(GrantTerms {
         asks_others: has_other && opinions.has_room_for(task, worker),
         known_absent: subjects(&[Claim::Absent]),

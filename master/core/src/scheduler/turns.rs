@@ -13,7 +13,7 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::JobId;
 
 use super::LastTurns;
-use crate::state::{Job, Lane, State, Turn};
+use crate::state::{Job, Lane, State, Turn, turn_of};
 
 /// Returns how many reduces of a job are granted while its maps are not done.
 pub(super) fn early_reduces(job: &Job) -> u32 {
@@ -21,6 +21,27 @@ pub(super) fn early_reduces(job: &Job) -> u32 {
         Some(round) if !round.maps.all_completed() => round.reduces.counts().running,
         Some(_) | None => 0,
     }
+}
+
+/// Returns the jobs that have such reduces, also those without a task to place.
+///
+/// This runs for each round of grants. So it goes through the queue or through the granted
+/// attempts, whichever is shorter.
+pub(super) fn jobs_with_early_reduces(state: &State) -> Vec<&Job> {
+    let granted: u32 = state.owners.parts().map(|owner| owner.usage.running).sum();
+    let with_attempts: BTreeSet<JobId>;
+    let candidates = if state.active.len() <= granted as usize + state.workers.len() {
+        &state.active
+    } else {
+        let attempts = state.workers().flat_map(|worker| &worker.running);
+        with_attempts = attempts.map(|attempt| attempt.job()).collect();
+        &with_attempts
+    };
+    candidates
+        .iter()
+        .filter_map(|id| state.job(*id))
+        .filter(|job| early_reduces(job) > 0)
+        .collect()
 }
 
 /// The jobs of one owner that have tasks to place in a lane, in their order.
@@ -34,25 +55,25 @@ pub(super) struct OwnerTurns<'a> {
 }
 
 impl<'a> OwnerTurns<'a> {
-    pub(super) fn new(state: &'a State, owner: &Option<Name>, lane: Lane) -> Self {
-        let early = |turn: &Turn| match turn.running {
-            0 => 0,
-            _ => state.job(turn.job).map_or(0, early_reduces),
-        };
+    /// `early` is the result of [`jobs_with_early_reduces`].
+    pub(super) fn new(state: &'a State, owner: &Option<Name>, lane: Lane, early: &[&Job]) -> Self {
         let mut running = state.owners.usage(owner).running;
         let mut changed = BTreeSet::new();
-        let turns = state.owners.turns_in(owner, lane);
-        for turn in turns.clone() {
-            if let count @ 1.. = early(&turn) {
-                running = running.saturating_sub(count);
+        for job in early.iter().filter(|job| job.owner == *owner) {
+            let count = early_reduces(job);
+            running = running.saturating_sub(count);
+            if let Some(turn) = turn_of(job).filter(|turn| turn.lane == lane) {
                 changed.insert(Turn {
                     running: turn.running.saturating_sub(count),
                     ..turn
                 });
             }
         }
+
+        let changed_jobs: BTreeSet<JobId> = changed.iter().map(|turn| turn.job).collect();
+        let turns = state.owners.turns_in(owner, lane);
         let unchanged: Box<dyn Iterator<Item = Turn>> =
-            Box::new(turns.filter(move |turn| early(turn) == 0));
+            Box::new(turns.filter(move |turn| !changed_jobs.contains(&turn.job)));
         Self {
             running,
             unchanged: unchanged.peekable(),
@@ -95,8 +116,9 @@ pub(super) struct Turns<'a> {
 
 impl<'a> Turns<'a> {
     pub(super) fn new(state: &'a State, lane: Lane, last_turns: &LastTurns) -> Self {
+        let early = jobs_with_early_reduces(state);
         let waiting = state.owners.all().map(|(owner, _)| Waiting {
-            turns: OwnerTurns::new(state, owner, lane),
+            turns: OwnerTurns::new(state, owner, lane, &early),
             last_turn: last_turns.get(owner),
         });
         let mut turns = Self {

@@ -95,6 +95,13 @@ impl HealthRecords {
         age_ms >= first_ms + MISSED_AGAIN_AFTER_MS
     }
 
+    /// Forgets a miss, because the worker has since found something at that place.
+    pub(crate) fn note_seen(&mut self, worker: WorkerId, place: &str) {
+        if let Some(places) = self.missed.get_mut(&worker) {
+            places.remove(place);
+        }
+    }
+
     /// Returns the places where a worker has lately found nothing, and the next one has.
     pub(crate) fn missed_by(&self, worker: WorkerId, age_ms: u64) -> Vec<String> {
         let places = self.missed.get(&worker).into_iter().flatten();

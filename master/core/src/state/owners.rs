@@ -112,7 +112,7 @@ impl Owners {
         &'a self,
         owner: &Option<Name>,
         lane: Lane,
-    ) -> impl Iterator<Item = Turn> + Clone + use<'a> {
+    ) -> impl Iterator<Item = Turn> + use<'a> {
         let first = Turn {
             lane,
             urgency: Reverse(u8::MAX),
