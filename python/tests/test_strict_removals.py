@@ -84,6 +84,16 @@ def test_list_of_no_bytes_removes_nothing() -> None:
         assert "no bytes" in sql(f"delete from 'lake' where n not in (from '{keep}')", code=1)
 
 
+def test_list_without_a_header_removes_nothing() -> None:
+    Path("mail.csv").write_text("ann@example.org\nbo@example.org\n")
+    Path("ids.csv").write_text("1\n2\n")
+    for condition in ["code not in (from 'mail.csv')", "n not in (from 'ids.csv')"]:
+        said = sql(f"delete from 'lake' where {condition}", "--skip-bad-records=1", code=1)
+        assert "add --no-header" in said
+    said = sql("delete from 'lake' where code in (from 'mail.csv')", "--no-header")
+    assert "removes" not in said
+
+
 def test_input_that_is_cut_off_removes_nothing() -> None:
     # The cut is beyond the sample, so that only a task meets it.
     Path("cut.jsonl").write_text("".join(f'{{"n":{n}}}\n' for n in range(3, 2_000)) + '{"n":')

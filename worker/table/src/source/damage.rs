@@ -8,16 +8,13 @@ use vivat_engine::{EngineError, FileSplit, WholeFile};
 use vivat_shared::attempt::Counters;
 use vivat_shared::compat::Figures;
 use vivat_shared::passed_over::PassedOver;
+use vivat_shared::reading::TableFormat;
 use vivat_shared::shown::thousands;
 
 use super::{InspectedInput, Settings, half_copied, no_table};
 
 /// The reasons for which a record or a part of it is lost. A repeated header loses nothing.
-const LOSSES: [PassedOver; 3] = [
-    PassedOver::NoLogLine,
-    PassedOver::ShortRow,
-    PassedOver::NoHeader,
-];
+const LOSSES: [PassedOver; 2] = [PassedOver::NoLogLine, PassedOver::ShortRow];
 
 const BINARY_SUFFIXES: [&str; 7] = [
     ".parquet", ".arrow", ".feather", ".gz", ".zst", ".bz2", ".xz",
@@ -44,7 +41,7 @@ pub(super) fn check_split(
     let (figures, file) = (Figures(counters), &split.whole.file);
 
     let has_half_object = figures.passed_over(PassedOver::CutOff) > 0 && !limit.is_continued;
-    let has_half_row = losses(counters, settings).next().is_some()
+    let has_half_row = losses(counters).next().is_some()
         && half_copied::has_half_row(&split.whole, split.reading.table)?;
     if has_half_object || has_half_row {
         let detail = "it is cut off within a record, so no rows were removed: run the job again \
@@ -52,8 +49,11 @@ pub(super) fn check_split(
         return Err(no_table(&file.display, detail.to_owned()));
     }
 
-    let Some((reason, count)) =
-        losses(counters, settings).find(|(_, count)| *count > limit.skipped_max)
+    if figures.passed_over(PassedOver::NoHeader) > 0 && !settings.columns.states_header {
+        return Err(doubtful_header(&file.display));
+    }
+
+    let Some((reason, count)) = losses(counters).find(|(_, count)| *count > limit.skipped_max)
     else {
         return Ok(());
     };
@@ -66,6 +66,42 @@ pub(super) fn check_split(
         reason.remedy().unwrap_or("correct the file"),
     );
     Err(no_table(&file.display, detail))
+}
+
+/// Fails for a list whose only column is called like a value, such as `ann@example.org`.
+///
+/// The reader cannot tell such a header from the texts below it. A statement that names the column
+/// shows that the user knows the header.
+pub(crate) fn check_header_of_list(
+    list: &InspectedInput,
+    statement: &str,
+) -> Result<(), EngineError> {
+    let settings = &list.settings;
+    let is_stated = settings.columns.states_header
+        || !settings.columns.names.is_empty()
+        || settings.reading(None, list.format).no_header;
+    if is_stated || list.format != Some(TableFormat::Csv) {
+        return Ok(());
+    }
+    if let [column] = &list.found.schema.fields()[..]
+        && let Some(first) = list.files().first()
+        && column.data_type().is_string()
+        && column
+            .name()
+            .contains(|sign: char| sign.is_ascii_digit() || "@./".contains(sign))
+        && !statement
+            .to_lowercase()
+            .contains(&column.name().to_lowercase())
+    {
+        return Err(doubtful_header(&first.file.display));
+    }
+    Ok(())
+}
+
+fn doubtful_header(file: &str) -> EngineError {
+    let detail = "its header looks like a record, so no rows were removed: add --no-header; if it \
+                  is a header, write read_csv(FILE, header = true)";
+    no_table(file, detail.to_owned())
 }
 
 /// Fails for a file of no bytes that a failed export may have left.
@@ -110,7 +146,7 @@ pub(crate) fn check_skipped_total(tables: &[InspectedInput]) -> Result<(), Engin
         else {
             continue;
         };
-        total += losses(&table.findings.observed.counters, &table.settings)
+        total += losses(&table.findings.observed.counters)
             .map(|(_, count)| count)
             .sum::<u64>();
         if total > limit.skipped_max {
@@ -127,10 +163,9 @@ pub(crate) fn check_skipped_total(tables: &[InspectedInput]) -> Result<(), Engin
 }
 
 /// Returns each reason for which records were lost, with their number.
-fn losses(counters: &Counters, settings: &Settings) -> impl Iterator<Item = (PassedOver, u64)> {
+fn losses(counters: &Counters) -> impl Iterator<Item = (PassedOver, u64)> {
     LOSSES
         .into_iter()
-        .filter(move |reason| *reason != PassedOver::NoHeader || !settings.columns.states_header)
         .map(move |reason| (reason, Figures(counters).passed_over(reason)))
         .filter(|(_, count)| *count > 0)
 }

@@ -54,7 +54,7 @@ use vivat_shared::reading::TableFormat;
 use self::sizes::Sizes;
 use crate::delta::read::{DeltaFacts, LoggedFile};
 
-pub(crate) use self::damage::{DamageLimit, check_skipped_total};
+pub(crate) use self::damage::{DamageLimit, check_header_of_list, check_skipped_total};
 pub(crate) use self::declared::{DeclaredColumn, advice, misfit};
 pub(crate) use self::delta::Versions;
 pub(crate) use self::findings::Findings;

@@ -23,7 +23,8 @@ use crate::plan::usage::{UsedColumns, is_look};
 use crate::removal::{answer_subqueries, check_blanks, strict};
 use crate::sink::Unwritable;
 use crate::source::{
-    Access, InspectedInput, RewrittenTable, Selection, Versions, check_skipped_total,
+    Access, InspectedInput, RewrittenTable, Selection, Versions, check_header_of_list,
+    check_skipped_total,
 };
 use crate::stages::{Parts, Stages};
 use crate::task::runtime::TaskRuntime;
@@ -77,6 +78,11 @@ pub(super) fn plan(
             .try_for_each(|table| table.remember(source))?;
     }
     surveyor.sample(&mut tables)?;
+    if script.operation() == Some(Operation::Delete) {
+        tables
+            .iter()
+            .try_for_each(|list| check_header_of_list(list, runtime.query))?;
+    }
 
     let mut planner = Planner {
         doubts: Doubts::new(task.reasons, &tables),

@@ -22,7 +22,7 @@ const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct TaskRuntime<'t> {
     pub(crate) tokio: Runtime,
     pub(crate) setting: StageSetting<'t>,
-    query: &'t str,
+    pub(crate) query: &'t str,
 }
 
 impl<'t> TaskRuntime<'t> {

@@ -178,7 +178,8 @@ impl LoadedFiles {
         if self.merges {
             return format!(
                 "it has changed{change} since it was loaded into {}: to leave the table as it is, \
-                 move it out of the input; to merge all its rows again, add `--reload {}` once",
+                 move it out of the input; to merge all its rows again, add `--reload {}` once; \
+                 without --newest-by, they then replace those of later files",
                 self.table,
                 shell_word(&whole.file.display),
             );

@@ -47,8 +47,10 @@ pub(super) fn refusal(tokens: Tokens<'_>, lines: &[&str]) -> Option<Refusal> {
     {
         line += " --delete-where CONDITION";
     }
-    let instead =
-        format!("this replaces the whole rows that have the same key, and adds the others: {line}");
+    let instead = format!(
+        "--merge-on replaces the whole rows that have the same key, and adds all others; if your \
+         `when` clauses do less, filter or join in its query, or add --newest-by: {line}"
+    );
     Some(Refusal::unsupported("merge into", &instead))
 }
 

@@ -25,6 +25,9 @@ const WORDINGS: &[(&str, &str)] = &[
         "`$1` cannot take ($2): check its arguments, or cast them"),
     (r"^`array_(slice|element)` cannot take \(Utf8.*",
         "brackets take a list: write substr(x, 1, 2)"),
+    (r".*Cannot access field at argument \d+: type Utf8\w* is not Struct.*",
+        "a text has no fields; a key of JSON is text if it is null in all records: read a file in \
+         which it has a value, too, or leave the field out"),
     (r".*only support Literal types for field.*",
         "the offset and the default of a window function must be literals: use coalesce, which \
          also replaces the nulls of the column"),
