@@ -112,7 +112,8 @@ impl App {
     pub fn client(&self) -> Result<LeaderClient, Failure> {
         let Some(cluster) = &self.cluster else {
             return Err(Failure::usage("no cluster is named").hint(
-                "give --cluster HOST:PORT, or set VIVAT_CLUSTER; `vivat dev` starts a cluster here",
+                "give --cluster HOST:PORT, or set VIVAT_CLUSTER; `vivat dev` starts a cluster \
+                 here. To use the cluster of your worker, join it yourself: `vivat cluster join`",
             ));
         };
         if self.identity.is_none() && cluster.iter().any(|it| it.starts_with(relay::SCHEME)) {

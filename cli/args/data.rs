@@ -28,6 +28,9 @@ pub enum DataCommand {
         /// [default: 15m]
         #[arg(long, value_name = "TIME")]
         outage_wait: Option<TimeSpan>,
+        /// Your file NAME.toml with keys for URLs; this machine reads them, not the workers
+        #[arg(long = "secret", value_name = "NAME")]
+        secrets: Vec<String>,
     },
     /// Fetch a dataset: a file if it came from one source, else a directory
     #[command(after_help = "Examples:\n  vivat data get books here/books\n  \
@@ -74,7 +77,7 @@ pub enum DataCommand {
         after_help = "Examples:\n  vivat data share books --with alice,bob\n  \
         vivat data share books --with all --may-change bob\n  vivat data share books --stop\n\n\
         They can read the dataset and use it in their jobs. Only --may-change clients can also \
-        replace it, with a job's --overwrite, and remove it. It stays yours."
+        replace it, with --overwrite, and remove it. It stays yours."
     )]
     Share {
         /// The dataset
@@ -163,7 +166,7 @@ impl ShareArgs {
         zcat access.log.gz | vivat data put access -\n\n\
         A directory is put with all files below it, named by their paths there; links to files \
         are followed, links to directories are not. Other sources keep their file names. URLs \
-        are read with the credentials of this environment, as workers read inputs.\n\
+        are read with --secret, or else with the credentials of this environment.\n\
         Exit codes: 3 a source does not exist; 4 the name is taken; 5 no leader or no worker for \
         too long; 6 a source cannot be read; 7 cancelled by Ctrl-C."
 )]
@@ -199,6 +202,9 @@ pub struct PutArgs {
         value_parser = block_size
     )]
     pub block_size: ByteSize,
+    /// Replace a dataset of that name, once the new one is complete
+    #[arg(long)]
+    pub overwrite: bool,
 }
 
 /// Parses `--format`. The stored format only decides where blocks may end.

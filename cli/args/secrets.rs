@@ -37,6 +37,9 @@ pub fn hint_for_foreign_flag(error: &clap::Error) -> Option<&'static str> {
         "--env" | "--env-file" => {
             Some("--secret NAME gives a job a token, and -p env.NAME=VALUE a plain variable")
         }
+        "--join" | "--party-password-file" => {
+            Some("to submit jobs, run `vivat cluster join` once; later commands need no such flag")
+        }
         "--profile" => Some("use --secret NAME, or set AWS_PROFILE for a job without a cluster"),
         _ => None,
     }

@@ -41,11 +41,23 @@ pub enum PassedOver {
     UnmatchedRight,
     /// The last record of a JSON file has no end.
     CutOff,
+    /// The line is not a URL with a host, a tab and a text.
+    NoUrlLine,
+    /// The line of a list of links has no tab.
+    NoLinkLine,
+    /// A file that was read as a web page has no link. It is reported at byte 0.
+    NoLinks,
+    /// The row lacks the target or a feature of a fit.
+    IncompleteRow,
+    /// The model cannot use a value of the row.
+    NoPrediction,
+    /// A file of a training has no rows. It is reported at byte 0.
+    EmptyShard,
 }
 
 impl PassedOver {
     /// Every reason.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 20] = [
         Self::NoLogLine,
         Self::ShortRow,
         Self::RepeatedHeader,
@@ -60,6 +72,12 @@ impl PassedOver {
         Self::UnmatchedLeft,
         Self::UnmatchedRight,
         Self::CutOff,
+        Self::NoUrlLine,
+        Self::NoLinkLine,
+        Self::NoLinks,
+        Self::IncompleteRow,
+        Self::NoPrediction,
+        Self::EmptyShard,
     ];
 
     /// Returns the name of the counter for such records.
@@ -80,6 +98,12 @@ impl PassedOver {
             Self::UnmatchedLeft => "map.passed.unmatched-left",
             Self::UnmatchedRight => "map.passed.unmatched-right",
             Self::CutOff => "map.passed.cut-off",
+            Self::NoUrlLine => "map.passed.no-url-line",
+            Self::NoLinkLine => "map.passed.no-link-line",
+            Self::NoLinks => "map.passed.no-links",
+            Self::IncompleteRow => "map.passed.incomplete-row",
+            Self::NoPrediction => "map.passed.no-prediction",
+            Self::EmptyShard => "map.passed.empty-shard",
         }
     }
 
@@ -99,21 +123,28 @@ impl PassedOver {
     /// Returns true if the count is a share of the records that the job read.
     #[must_use]
     pub fn counts_records(self) -> bool {
-        matches!(self.unit(1), "line" | "row" | "record")
+        // These lines may be parts of a whole file, which is one record.
+        self != Self::NoUrlLine && matches!(self.unit(1), "line" | "row" | "record")
     }
 
     /// Returns the noun for `count` such records.
     #[must_use]
     pub fn unit(self, count: u64) -> &'static str {
         let (one, many) = match self {
-            Self::NoLogLine | Self::NoUtf8 => ("line", "lines"),
-            Self::ShortRow | Self::RepeatedHeader | Self::EmptyKey => ("row", "rows"),
+            Self::NoLogLine | Self::NoUtf8 | Self::NoUrlLine | Self::NoLinkLine => {
+                ("line", "lines")
+            }
+            Self::ShortRow
+            | Self::RepeatedHeader
+            | Self::EmptyKey
+            | Self::IncompleteRow
+            | Self::NoPrediction => ("row", "rows"),
             Self::NoHeader => ("first line", "first lines"),
             Self::AsText | Self::UnclearNa | Self::Estimate => ("value", "values"),
             Self::UnmatchedLeft => ("left row", "left rows"),
             Self::UnmatchedRight => ("right row", "right rows"),
             Self::NoNumber | Self::CutOff => ("record", "records"),
-            Self::Unsplit => ("file", "files"),
+            Self::Unsplit | Self::NoLinks | Self::EmptyShard => ("file", "files"),
         };
         if count == 1 { one } else { many }
     }
@@ -123,6 +154,7 @@ impl PassedOver {
     ///
     /// If a text for one record changes, [`crate::compat::wire_text`] must keep the released one.
     #[must_use]
+    #[expect(clippy::too_many_lines, reason = "it is a table of texts")]
     pub fn said(self, count: u64) -> &'static str {
         let (one, many) = match self {
             Self::NoLogLine => (
@@ -171,6 +203,30 @@ impl PassedOver {
                 "were left out: their files end before they do",
             ),
             Self::UnmatchedLeft | Self::UnmatchedRight => ("found no partner", "found no partner"),
+            Self::NoUrlLine => (
+                "was passed over: it is not a URL, a tab and a text",
+                "were passed over: each is not a URL, a tab and a text",
+            ),
+            Self::NoLinkLine => (
+                "was passed over: it has no tab",
+                "were passed over: they have no tab",
+            ),
+            Self::NoLinks => (
+                "was passed over: it has no HTML link to another page",
+                "were passed over: they have no HTML link to another page",
+            ),
+            Self::IncompleteRow => (
+                "was left out: it lacks the target or a feature",
+                "were left out: they lack the target or a feature",
+            ),
+            Self::NoPrediction => (
+                "has no prediction: a value is missing, too large, or new to the model",
+                "have no prediction: a value is missing, too large, or new to the model",
+            ),
+            Self::EmptyShard => (
+                "was left out: it has no rows to train on",
+                "were left out: they have no rows to train on",
+            ),
         };
         if count == 1 { one } else { many }
     }
@@ -191,11 +247,17 @@ impl PassedOver {
             Self::EmptyKey => Some("a join in vivat sql leaves such rows out"),
             Self::UnmatchedLeft => Some("keys match only if they are written alike: 1 is not 1.0"),
             Self::CutOff => Some("the file is still being written, or was copied only in part"),
+            Self::NoUrlLine => Some("a URL needs its scheme, like https://"),
+            Self::NoLinkLine => Some("a line is a source and its targets, with tabs between them"),
             Self::NoLogLine
             | Self::ShortRow
             | Self::RepeatedHeader
             | Self::NoNumber
-            | Self::UnmatchedRight => None,
+            | Self::UnmatchedRight
+            | Self::NoLinks
+            | Self::IncompleteRow
+            | Self::NoPrediction
+            | Self::EmptyShard => None,
         }
     }
 }

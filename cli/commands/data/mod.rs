@@ -16,7 +16,7 @@ pub use table::{fetch_parts, get_table};
 
 use vivat_client::data::DatasetView;
 use vivat_view::data::{self as form, Block, Dataset};
-use vivat_view::failure::Failure;
+use vivat_view::failure::{Failure, exit};
 use vivat_view::format::age;
 use vivat_view::quantity::ByteSize;
 use vivat_view::worker_names::{self, WorkerNames};
@@ -27,6 +27,7 @@ use crate::app::table::{Column, number, or_dash, text};
 use crate::args::data::DataCommand;
 use crate::commands::share;
 use crate::draft::outages::wait_for_stores;
+use crate::draft::secrets::{NamedSecrets, SecretSource};
 
 const COLUMNS: &[Column<DatasetView>] = &[
     Column::Usual("NAME", |it| text(&it.name)),
@@ -55,10 +56,28 @@ const BLOCK_COLUMNS: &[Column<Block>] = &[
     }),
 ];
 
+/// Explains a missing secret. Jobs of the same cluster use those of the workers.
+fn own_secret_needed(failure: Failure) -> Failure {
+    if failure.exit != exit::NOT_FOUND {
+        return failure;
+    }
+    failure.hint(
+        "`data put` reads on this machine, so it needs your own NAME.toml. With a secret of the \
+         workers: vivat each URL --secret NAME --output vivat://DATASET -- cp {} {out}",
+    )
+}
+
 /// Runs the command.
 pub async fn data(app: &App, command: DataCommand) -> Result<(), Failure> {
     match command {
-        DataCommand::Put { args, outage_wait } => {
+        DataCommand::Put {
+            args,
+            outage_wait,
+            secrets,
+        } => {
+            if !secrets.is_empty() {
+                NamedSecrets::open(&secrets, SecretSource::Caller).map_err(own_secret_needed)?;
+            }
             let _wait = wait_for_stores(app, outage_wait);
             put(app, args).await
         }

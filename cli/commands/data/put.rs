@@ -9,6 +9,7 @@ use vivat_client::data::{
     BlockBytes, BlockSender, DatasetView, Opened, Sealed, SendProgress, Workers, encode_files,
     files_fit_the_log,
 };
+use vivat_master::Level;
 use vivat_shared::dataset::{DatasetSpec, check_name};
 use vivat_shared::limits::INPUT_FILES_MAX;
 use vivat_view::data::Dataset;
@@ -23,6 +24,7 @@ use crate::app::App;
 use crate::app::transfer::{Transfer, Transferred};
 use crate::args::Print;
 use crate::args::data::PutArgs;
+use crate::commands::run::fit::require_level;
 use crate::process::signals::Interrupt;
 use crate::process::terminal::note;
 
@@ -71,7 +73,7 @@ pub async fn put_sources(
     let mut interrupt = Interrupt::new()?;
     let began = Instant::now();
     let (workers, opened) = tokio::select! {
-        opened = open(&client, &spec, uploads) => opened?,
+        opened = open(&client, &spec, args.overwrite, uploads) => opened?,
         // If it was opened anyway, the leader abandons it after a while.
         () = interrupt.wait() => return Err(given_up(&spec.name)),
     };
@@ -81,6 +83,7 @@ pub async fn put_sources(
         opened,
         spec,
         block_bytes: args.block_size.0,
+        overwrite: args.overwrite,
     };
     let mut transfer = Transfer::new(app, &args.name);
     let outcome = putting.run(sources, &mut interrupt, &mut transfer).await;
@@ -106,12 +109,16 @@ pub async fn put_sources(
 async fn open(
     client: &LeaderClient,
     spec: &DatasetSpec,
+    overwrite: bool,
     uploads: Option<&mut Uploads>,
 ) -> Result<(Workers, Opened), Failure> {
+    if overwrite {
+        require_level(client, "--overwrite", Level::V0_6).await?;
+    }
     let workers = Workers::of(client).await?;
     // All tries have the same key, so a try whose answer was lost opens no second dataset.
     let key = format!("put-{:032x}", rand::random::<u128>());
-    let opened = client.open_dataset(&key, spec).await?;
+    let opened = client.open_dataset_with(&key, spec, overwrite).await?;
     if let Some(uploads) = uploads {
         uploads.add(client, &spec.name, opened).await?;
     }
@@ -132,6 +139,7 @@ struct Putting<'a> {
     opened: Opened,
     spec: DatasetSpec,
     block_bytes: u64,
+    overwrite: bool,
 }
 
 impl Putting<'_> {
@@ -195,7 +203,10 @@ impl Putting<'_> {
             files: if listed { cut.files } else { Vec::new() },
             bytes: cut.bytes,
         };
-        let sealing = self.client.seal_dataset(self.opened.dataset, &sealed).await;
+        let sealing = self
+            .client
+            .seal_dataset_with(self.opened.dataset, &sealed, self.overwrite)
+            .await;
         Ok(sealing?)
     }
 

@@ -44,7 +44,9 @@ impl DescribedInput {
     fn at(place: &Location, groups: Vec<DescribedFiles>) -> Vec<Self> {
         let is_whole = groups.len() == 1;
         // The query of a URL is not shown, because it may contain credentials.
-        let has_query = place.kind == LocationKind::Url && place.path.contains('?');
+        let has_query = place.kind == LocationKind::Url
+            && place.path.starts_with("http")
+            && place.path.contains('?');
         let named = groups.into_iter().map(|files| Self {
             name: match is_whole {
                 true => place.display.clone(),
@@ -241,6 +243,13 @@ fn print(app: &App, found: &DescribedInput, flags: &str) -> Result<(), Failure> 
         "rows"
     };
     lines.push(match records.is_estimate {
+        false
+            if records.all == 0
+                && description.columns.is_empty()
+                && description.bad_records == 0 =>
+        {
+            (unit, "0: it is empty".to_owned())
+        }
         false => (unit, thousands(records.all)),
         true => {
             let seen = thousands(records.seen);

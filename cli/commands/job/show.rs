@@ -132,7 +132,7 @@ pub async fn show(app: &App, client: &LeaderClient, id: JobId) -> Result<(), Fai
     app.show(&job, id, &shown_lines(&text))
 }
 
-/// Summarises a job that succeeded, in one line. A load has a second one, about its files.
+/// Summarises a job that succeeded, in one line. A load or a training has a second one.
 pub fn summary(job: &JobView) -> String {
     let took = TimeSpan(format::took(job).unwrap_or_default());
     let input = ByteSize(job.input_bytes);
@@ -198,5 +198,6 @@ pub fn summary(job: &JobView) -> String {
     };
     let mut lines = vec![format!("{} succeeded in {took}: {work}", job.job_id)];
     lines.extend(details::load_files(job));
+    lines.extend(vivat_view::models::summary(job));
     lines.join("\n")
 }

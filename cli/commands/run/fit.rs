@@ -128,7 +128,15 @@ pub async fn check_level(client: &LeaderClient, draft: &Draft) -> Result<(), Fai
     } else {
         ("--secret", Level::V0_5)
     };
+    require_level(client, flag, level).await
+}
 
+/// Refuses a flag until all masters have the release that knows it.
+///
+/// # Errors
+///
+/// Also if there is no leader.
+pub async fn require_level(client: &LeaderClient, flag: &str, level: Level) -> Result<(), Failure> {
     // This waits for a leader to open. Before that, a new cluster has not raised its level.
     client.list_workers_briefly().await?;
     if client.cluster_status().await?.level < level.0 {

@@ -121,6 +121,7 @@ async fn put(
         format: Some(format),
         replicas: REPLICAS_DEFAULT,
         block_size: ByteSize(BLOCK_BYTES_DEFAULT),
+        overwrite: false,
     };
     let sources = Sources {
         files: load.files,

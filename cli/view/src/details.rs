@@ -5,10 +5,10 @@
 use serde::Serialize;
 use vivat_shared::commands::SERVES;
 use vivat_shared::details::{
-    AbsentColumn, Details, DialectRemark, DroppedCounters, FirstLoad, GoneFiles, HiddenNames,
-    HiddenObjects, Inputs, LoadFiles, NewColumn, NewTable, OutdatedResults, OverruledWorker,
-    ReplacedInputs, RetypedColumn, SkippedOutput, UncheckedAbsence, UndeletedFiles,
-    UnguardedOutput, UnguardedTable, WaitingFiles, WidenedColumn, WrittenFiles,
+    AbsentColumn, Details, DialectRemark, DroppedCounters, EmptyInput, FirstLoad, GoneFiles,
+    HiddenNames, HiddenObjects, Inputs, LoadFiles, NewColumn, NewTable, OutdatedResults,
+    OverruledWorker, ReplacedInputs, RetypedColumn, SkippedOutput, UncheckedAbsence,
+    UndeletedFiles, UnguardedOutput, UnguardedTable, WaitingFiles, WidenedColumn, WrittenFiles,
 };
 use vivat_shared::health::HealthCause;
 use vivat_shared::ids::WorkerId;
@@ -92,6 +92,12 @@ fn input_remarks(job: &JobView) -> Vec<Remark> {
             "skipped {objects} for a `_` at the start of a name, or for `//` or `/./` in it"
         );
         remarks.push(Remark::new("hidden-objects", text));
+    }
+    for EmptyInput { input } in job.details.all() {
+        remarks.push(Remark::new(
+            "empty-input",
+            format!("{} is empty", shown(&input)),
+        ));
     }
     let has_default_reducers = job.map.total > 0 && job.reduce.total == REDUCERS_DEFAULT;
     if has_default_reducers && job.input_bytes >= LARGE_INPUT_BYTES {

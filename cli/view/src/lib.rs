@@ -21,6 +21,7 @@ pub mod hints;
 pub mod job;
 pub mod job_text;
 pub mod logs;
+pub mod models;
 pub mod node;
 pub mod parse;
 pub mod progress;

@@ -224,7 +224,11 @@ impl PassedRecords {
         let place = self.place.as_ref();
         if let Some(place) = place.filter(|_| count == 1) {
             match self.kind {
-                Kind::Reason(PassedOver::Unsplit) => text = shown(&place.record.display).into(),
+                Kind::Reason(
+                    PassedOver::Unsplit | PassedOver::NoLinks | PassedOver::EmptyShard,
+                ) => {
+                    text = shown(&place.record.display).into();
+                }
                 Kind::Skipped | Kind::Reason(_) => {
                     let _infallible = write!(text, ", {place},");
                 }

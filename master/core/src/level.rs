@@ -46,6 +46,7 @@
 //! | 5 | 0.6.0 | a failure that depends on the machine gets a second opinion |
 //! | 5 | 0.6.0 | plans and closes may have backups; a stalled task avoids its worker |
 //! | 5 | 0.6.0 | a job waits for a store that is away |
+//! | 5 | 0.6.0 | a client replaces a dataset in one step; six more reasons to pass over records |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!
@@ -56,6 +57,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use vivat_shared::passed_over::PassedOver;
 
 /// A level of the table above.
 #[derive(
@@ -78,6 +80,16 @@ impl Level {
 
     /// The newest level that this program reads and writes.
     pub const NEWEST: Self = Self::V0_6;
+
+    /// Returns the first level whose masters all read this reason in the log and in snapshots.
+    /// Below it, clients recognise the reason by the record's text.
+    pub(crate) fn for_reason(reason: PassedOver) -> Self {
+        if reason <= PassedOver::CutOff {
+            Self::V0_3
+        } else {
+            Self::V0_6
+        }
+    }
 
     /// Returns the first version of vivat that reads this level, or this program's own version if
     /// it does not know the level.

@@ -44,9 +44,15 @@ impl DataService for Services {
         request: Request<v1::OpenDatasetRequest>,
     ) -> Result<Response<v1::OpenDatasetResponse>, Status> {
         let (caller, request) = opened(request)?;
+        let overwrite = request.overwrite;
         let (key, spec) = open_from_wire(request)?;
         let leader = self.leader()?;
-        let open = DataCommand::OpenDataset { key, spec };
+        let open = if overwrite {
+            self.check_level(Level::V0_6)?;
+            DataCommand::OpenReplacement { key, spec }
+        } else {
+            DataCommand::OpenDataset { key, spec }
+        };
         let reply = self.change(&caller, open).await?;
         let Reply::Dataset {
             dataset,
@@ -135,7 +141,12 @@ impl DataService for Services {
             file_count: request.file_count,
             bytes: request.bytes,
         };
-        let seal = DataCommand::SealDataset { dataset, seal };
+        let seal = if request.overwrite {
+            self.check_level(Level::V0_6)?;
+            DataCommand::SealReplacement { dataset, seal }
+        } else {
+            DataCommand::SealDataset { dataset, seal }
+        };
         self.change(&caller, seal).await?;
         tracing::info!(%dataset, "dataset sealed");
         let short = self

@@ -164,6 +164,7 @@ pub fn open_to_wire(key: String, spec: DatasetSpec) -> v1::OpenDatasetRequest {
         fixed_bytes,
         shape: v1::DatasetShape::from(spec.shape).into(),
         replicas: u32::from(spec.replicas),
+        overwrite: false,
     }
 }
 

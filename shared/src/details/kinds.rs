@@ -98,6 +98,23 @@ impl Detail for SurveyOutline {
     }
 }
 
+/// A table of a query has neither a header nor a value.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct EmptyInput {
+    /// The input as it was typed.
+    #[prost(string, tag = "1")]
+    pub input: String,
+}
+
+impl Detail for EmptyInput {
+    const KIND: &'static str = "empty-inputs";
+    const RULE: Rule = Rule::list(8);
+
+    fn key(&self) -> String {
+        self.input.clone()
+    }
+}
+
 /// Objects below an input's prefix that were left out, for a leading `_` or an unreadable key.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct HiddenObjects {

@@ -15,7 +15,12 @@ const KEY_CONFLICT_HINT: &str =
 
 /// What to do if a dataset exists. It may belong to somebody else.
 const NAME_TAKEN: &str = "choose another name. If the dataset is yours, `vivat data rm NAME` \
-                          removes it, and --overwrite lets a job replace it";
+                          removes it, and --overwrite replaces it";
+
+/// What the owner of a worker types to become a client.
+const JOIN_AS_CLIENT: &str = "`vivat cluster join TOKEN`, with an admin's token for a client; in a \
+                              party, `vivat cluster join HOST:PORT --party-password-file FILE --id \
+                              NAME`";
 
 /// What to do if no worker takes a block.
 const NO_ROOM: &str = "`vivat node list -o wide` shows the workers and how full their disks are. \
@@ -167,6 +172,11 @@ fn who_may(role: &str) -> String {
     match role {
         "" => "ask an admin of the cluster, or the owner of what you asked for".to_owned(),
         "worker" | "master" => format!("only a {role} of the cluster may do this"),
+        // Every client may read, so the caller is none.
+        "read" => format!(
+            "the identity of a worker or a master cannot submit or see jobs. Join as a person, and \
+             leave out --identity: {JOIN_AS_CLIENT}"
+        ),
         // The token must be for the caller's name, because jobs and datasets belong to that name.
         role => format!(
             "ask an admin of the cluster for a token, and join with it: `vivat cluster join \
@@ -219,10 +229,10 @@ fn refusal_without_detail(error: &ClientError) -> Failure {
         Refusal::Invalid => Failure::usage(message),
         Refusal::NotFound => Failure::not_found(message),
         Refusal::Conflict => Failure::conflict(message),
-        Refusal::NotAllowed => Failure::not_allowed(message).hint(
-            "if you have an identity in this cluster, name it with --context or --identity. \
-                 Else ask an admin for a token, and join with it: `vivat cluster join TOKEN`",
-        ),
+        Refusal::NotAllowed => Failure::not_allowed(message).hint(format!(
+            "if you have an identity in this cluster, name it with --context or --identity. Else \
+             join, even if your worker has joined already: {JOIN_AS_CLIENT}"
+        )),
         Refusal::Temporary => Failure::new("temporary", exit::TEMPORARY, message),
         Refusal::Failed => Failure::failed(message),
     }

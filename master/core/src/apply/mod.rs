@@ -57,6 +57,7 @@ use vivat_shared::caller::Caller;
 use vivat_shared::identity::{Identity, Name};
 use vivat_shared::ids::JobId;
 
+use self::open_dataset::IfTaken;
 use crate::command::{Applied, Command, DataCommand, Event, Proposal, Rejection, Reply};
 use crate::level::Level;
 use crate::state::{Dataset, Job, State};
@@ -284,13 +285,25 @@ fn dispatch(context: &mut Context<'_>, command: &Command) -> Result<Reply, Rejec
 
 fn dispatch_data(context: &mut Context<'_>, command: &DataCommand) -> Result<Reply, Rejection> {
     match command {
-        DataCommand::OpenDataset { key, spec } => open_dataset::apply(context, key, spec),
+        DataCommand::OpenDataset { key, spec } => {
+            open_dataset::apply(context, key, spec, IfTaken::Refuse)
+        }
+        DataCommand::OpenReplacement { key, spec } => {
+            context.check_level(Level::V0_6)?;
+            open_dataset::apply(context, key, spec, IfTaken::Replace)
+        }
         DataCommand::AppendBlocks {
             dataset,
             first,
             blocks,
         } => append_blocks::apply(context, *dataset, *first, blocks),
-        DataCommand::SealDataset { dataset, seal } => seal_dataset::apply(context, *dataset, seal),
+        DataCommand::SealDataset { dataset, seal } => {
+            seal_dataset::apply(context, *dataset, seal, IfTaken::Refuse)
+        }
+        DataCommand::SealReplacement { dataset, seal } => {
+            context.check_level(Level::V0_6)?;
+            seal_dataset::apply(context, *dataset, seal, IfTaken::Replace)
+        }
         DataCommand::AbandonDataset { dataset, term } => {
             abandon_dataset::apply(context, *dataset, *term)
         }

@@ -3,21 +3,50 @@
 
 use std::collections::BTreeSet;
 
+use vivat_shared::caller::Caller;
 use vivat_shared::dataset::DatasetSpec;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::job::SpecError;
 use vivat_shared::limits::JOB_KEY_BYTES_MAX;
 
-use super::Context;
+use super::{Context, check_dataset_change};
 use crate::command::{Event, Rejection, Reply};
 use crate::limits::{DATASETS_OPEN_MAX, OWNER_DATASETS_MAX, OWNER_DATASETS_OPEN_MAX};
 use crate::state::{BlockTable, Dataset, Lifetime, State, indexed_key};
+
+/// What happens if another dataset has the name.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum IfTaken {
+    Refuse,
+    Replace,
+}
+
+impl IfTaken {
+    /// Checks that the caller may take a name. Returns the dataset that would lose it.
+    pub(super) fn check(
+        self,
+        state: &State,
+        caller: &Caller,
+        name: &str,
+    ) -> Result<Option<DatasetId>, Rejection> {
+        let Some(former) = state.directory.named(name) else {
+            return Ok(None);
+        };
+        match self {
+            Self::Refuse => Err(Rejection::DatasetExists {
+                name: name.to_owned(),
+            }),
+            Self::Replace => check_dataset_change(state, caller, former).map(|()| Some(former.id)),
+        }
+    }
+}
 
 pub(super) fn apply(
     context: &mut Context<'_>,
     key: &str,
     spec: &DatasetSpec,
+    if_taken: IfTaken,
 ) -> Result<Reply, Rejection> {
     let owner = context.owner();
     let state = &mut *context.state;
@@ -39,11 +68,7 @@ pub(super) fn apply(
     spec.validate()
         .and_then(|()| check_not_of_job(&spec.name))
         .map_err(Rejection::InvalidSpec)?;
-    if state.directory.named(&spec.name).is_some() {
-        return Err(Rejection::DatasetExists {
-            name: spec.name.clone(),
-        });
-    }
+    if_taken.check(state, &context.caller, &spec.name)?;
     state.directory.check_datasets()?;
     check_quota(state, owner.as_ref())?;
     if state.directory.open().count() >= DATASETS_OPEN_MAX {

@@ -1,4 +1,7 @@
-//! `SealDataset`: makes a complete dataset visible under its name.
+//! `SealDataset`: makes a complete dataset visible under its name. `SealReplacement` takes the name
+//! from another dataset in the same entry, so readers find either the old one or the new one.
+
+use std::sync::Arc;
 
 use vivat_shared::dataset::is_contained;
 use vivat_shared::ids::DatasetId;
@@ -6,6 +9,8 @@ use vivat_shared::limits::FILES_LISTED_MAX;
 
 use super::Context;
 use super::append_blocks::{invalid, open_dataset};
+use super::effects::release_dataset;
+use super::open_dataset::IfTaken;
 use crate::command::{DatasetSeal, Event, Rejection, Reply};
 use crate::state::{Dataset, FileList, Sealed};
 
@@ -13,6 +18,7 @@ pub(super) fn apply(
     context: &mut Context<'_>,
     dataset: DatasetId,
     seal: &DatasetSeal,
+    if_taken: IfTaken,
 ) -> Result<Reply, Rejection> {
     if let Some(known) = context.state.directory.get(dataset) {
         context.check_owner(known.owner.as_ref(), dataset)?;
@@ -47,16 +53,31 @@ pub(super) fn apply(
     }
     let known = open_dataset(state, dataset)?;
     check(known, seal)?;
-    if state.directory.named(&known.spec.name).is_some() {
-        return Err(Rejection::DatasetExists {
-            name: known.spec.name.clone(),
-        });
+    if let Some(former) = if_taken.check(state, &context.caller, &known.spec.name)? {
+        retire(context, former, dataset);
     }
-    state
+    context
+        .state
         .directory
         .update(dataset, |known| known.sealed = Some(sealed));
     context.events.push(Event::DatasetChanged { dataset });
     Ok(reply)
+}
+
+/// Frees the name of a dataset, and passes its share on as a job's `--overwrite` does.
+fn retire(context: &mut Context<'_>, former: DatasetId, successor: DatasetId) {
+    let state = &mut *context.state;
+    state.directory.update(former, |known| {
+        if let Some(sealed) = &mut known.sealed {
+            sealed.named = false;
+        }
+    });
+    // The successor may get another owner, and only `insert` counts it for that owner.
+    if let Some(mut successor) = state.directory.remove(successor).map(Arc::unwrap_or_clone) {
+        state.pass_share_on(former, &mut successor);
+        state.directory.insert(successor);
+    }
+    release_dataset(context, former);
 }
 
 fn check(known: &Dataset, seal: &DatasetSeal) -> Result<(), Rejection> {

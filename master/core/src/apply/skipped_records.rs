@@ -15,15 +15,17 @@ pub(super) fn note_skipped(
     attempt: AttemptId,
     skipped: &[SkippedRecord],
 ) {
-    let keeps_first = context.state.level() >= Level::V0_2;
+    let level = context.state.level();
+    let keeps_first = level >= Level::V0_2;
     // Only these records have their reason in the log, and so on all masters.
-    let has_reasons = context.state.level() >= Level::V0_3 && attempt.task.kind == TaskKind::Map;
+    let is_logged =
+        |reason| level >= Level::for_reason(reason) && attempt.task.kind == TaskKind::Map;
     let Some(job) = context.state.job_mut(attempt.job()) else {
         return;
     };
     for record in skipped {
         let mut record = bounded(record);
-        record.passed_over = record.passed_over.filter(|_| has_reasons);
+        record.passed_over = record.passed_over.filter(|reason| is_logged(*reason));
         // Reruns and later rounds skip the same records again.
         let is_told = keeps_first && keep_first(&mut job.skipped, &record);
         if !is_told && job.skipped.len() < SKIPPED_RECORDS_MAX && !job.skipped.contains(&record) {

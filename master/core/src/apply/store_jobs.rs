@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use vivat_shared::ids::{DatasetId, JobId};
 
+use super::open_dataset::IfTaken;
 use super::{Context, forget_job, seal_dataset};
 use crate::command::{DatasetSeal, Rejection, Reply};
 use crate::level::Level;
@@ -21,7 +22,7 @@ pub(super) fn apply(
     for (job, ended_at_ms) in jobs {
         check(context.state, *job, *ended_at_ms)?;
     }
-    let reply = seal_dataset::apply(context, dataset, seal)?;
+    let reply = seal_dataset::apply(context, dataset, seal, IfTaken::Refuse)?;
     for job in jobs.keys() {
         forget_job::apply(context, *job)?;
     }

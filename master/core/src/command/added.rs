@@ -44,9 +44,8 @@ impl Added {
     /// Returns the first level whose masters all read it.
     pub(super) fn level(&self) -> Level {
         match self {
-            Self::MapDigest(_) | Self::PlanFindings(_) | Self::PassedOver(..) | Self::Run(_) => {
-                Level::V0_3
-            }
+            Self::PassedOver(_, reason) => Level::for_reason(*reason),
+            Self::MapDigest(_) | Self::PlanFindings(_) | Self::Run(_) => Level::V0_3,
             Self::Samples(_) | Self::HiddenInputs(_) | Self::Operators(_) => Level::V0_4,
             Self::Details(_)
             | Self::KillReason(_)

@@ -120,6 +120,21 @@ pub enum DataCommand {
         /// False if the result must stay.
         is_temporary: bool,
     },
+    /// Like [`Self::OpenDataset`], but the name may be taken. Needs level 5.
+    OpenReplacement {
+        /// Idempotency key, made by the client.
+        key: String,
+        /// Name, format and number of replicas.
+        spec: DatasetSpec,
+    },
+    /// Like [`Self::SealDataset`], but it replaces the dataset that has the name. Jobs that read
+    /// that one keep it until they end. Needs level 5.
+    SealReplacement {
+        /// The new dataset.
+        dataset: DatasetId,
+        /// What the dataset must consist of.
+        seal: DatasetSeal,
+    },
 }
 
 /// What a sealed dataset must consist of.

@@ -177,7 +177,24 @@ impl LeaderClient {
     /// The same as [`LeaderClient::call`]. The leader may refuse with `DatasetExists`,
     /// `InvalidSpec` or `Limit`.
     pub async fn open_dataset(&self, key: &str, spec: &DatasetSpec) -> Result<Opened, ClientError> {
-        let request = open_to_wire(key.to_owned(), spec.clone());
+        self.open_dataset_with(key, spec, false).await
+    }
+
+    /// Like [`Self::open_dataset`]. With `overwrite`, the name may be taken.
+    ///
+    /// # Errors
+    ///
+    /// Also if the caller may not change the dataset of that name.
+    pub async fn open_dataset_with(
+        &self,
+        key: &str,
+        spec: &DatasetSpec,
+        overwrite: bool,
+    ) -> Result<Opened, ClientError> {
+        let request = v1::OpenDatasetRequest {
+            overwrite,
+            ..open_to_wire(key.to_owned(), spec.clone())
+        };
         let answer = self.ask(Data::open_dataset, request).await?;
         Ok(Opened {
             dataset: DatasetId(answer.dataset),
@@ -244,6 +261,20 @@ impl LeaderClient {
         dataset: DatasetId,
         sealed: &Sealed,
     ) -> Result<u32, ClientError> {
+        self.seal_dataset_with(dataset, sealed, false).await
+    }
+
+    /// Like [`Self::seal_dataset`]. With `overwrite`, it replaces the dataset of the same name.
+    ///
+    /// # Errors
+    ///
+    /// Also if the caller may not change that dataset.
+    pub async fn seal_dataset_with(
+        &self,
+        dataset: DatasetId,
+        sealed: &Sealed,
+        overwrite: bool,
+    ) -> Result<u32, ClientError> {
         let request = v1::SealDatasetRequest {
             dataset: dataset.0,
             blocks: sealed.blocks,
@@ -254,6 +285,7 @@ impl LeaderClient {
             }),
             file_count: sealed.file_count,
             bytes: sealed.bytes,
+            overwrite,
         };
         let answer = self.ask(Data::seal_dataset, request).await?;
         Ok(answer.short_blocks)

@@ -32,8 +32,7 @@ impl CsvHeader {
         let text = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
         let mark = bytes.len() - text.len();
         let Some(slice) = CsvSlice::first(text) else {
-            let missing =
-                || ProgramError::at(0, "there is no header, a record with the columns' names");
+            let missing = || ProgramError::at(0, "the file is empty, so there is no header");
             return if is_all { Err(missing()) } else { Ok(None) };
         };
         // A `\r` at the very end may be the first half of a line end.

@@ -10,7 +10,7 @@ use datafusion::common::Statistics;
 use datafusion::common::stats::Precision;
 use vivat_engine::{CancelFlag, EngineError, INSPECTED_BYTES, ResultKind, WholeFile, WholeInput};
 use vivat_shared::attempt::counters;
-use vivat_shared::details::{Observations, RetypedColumn};
+use vivat_shared::details::{EmptyInput, Observations, RetypedColumn};
 use vivat_shared::reading::TableFormat;
 use vivat_shared::table_remark::TableRemark;
 
@@ -72,6 +72,10 @@ impl Inferred {
 /// An input, while it is looked at.
 pub(crate) struct InspectedInput {
     name: String,
+    /// The input as it was typed, if it consists of plain files.
+    display: Option<String>,
+    /// It is the result of a job, for which it is usual to be empty.
+    is_result: bool,
     pub(super) format: Option<TableFormat>,
     pub(super) settings: Settings,
     files: Vec<WholeFile>,
@@ -131,14 +135,21 @@ impl InspectedInput {
 
         // An empty file has no format, and no rows.
         let mut files = input.files;
+        let is_result = files.iter().all(|whole| whole.result.is_some());
         let empty: Vec<_> = files.extract_if(.., |whole| whole.is_empty()).collect();
         super::damage::check_empty_files(&empty, !files.is_empty(), &settings)?;
-        Ok(Self::from_files(name, settings, files))
+        Ok(Self {
+            display: Some(input.display),
+            is_result,
+            ..Self::from_files(name, settings, files)
+        })
     }
 
     fn from_files(name: String, settings: Settings, files: Vec<WholeFile>) -> Self {
         Self {
             name,
+            display: None,
+            is_result: false,
             format: None,
             cuts: vec![Vec::new(); files.len()],
             split_headers: Vec::new(),
@@ -274,6 +285,14 @@ impl InspectedInput {
 
     pub(crate) fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Returns the input as it was typed, if it has neither a header nor a value.
+    pub(crate) fn display_if_empty(&self) -> Option<&str> {
+        let has_no_columns = self.is_complete() && self.found.schema.fields().is_empty();
+        self.display
+            .as_deref()
+            .filter(|_| self.files.is_empty() || has_no_columns)
     }
 
     /// Returns true unless its files state their types.
@@ -422,6 +441,14 @@ impl InspectedInput {
             .counters
             .insert(counters::MAP_INPUT_BYTES.to_owned(), self.bytes());
         observed.details.extend(self.retyped.iter().cloned());
+        if let Some(input) = self.display_if_empty()
+            && !self.is_result
+            && !self.is_source()
+        {
+            observed.details.add(&EmptyInput {
+                input: input.to_owned(),
+            });
+        }
         if self.settings.consumer == Consumer::Sql && self.format == Some(TableFormat::Csv) {
             let (fields, spellings) = (self.found.schema.fields(), &self.findings.spellings);
             observed.details.extend(

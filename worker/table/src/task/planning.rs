@@ -1,6 +1,7 @@
 //! The plan attempt of a query.
 
 use datafusion::arrow::datatypes::Schema;
+use datafusion::common::DataFusionError;
 use vivat_engine::{EngineError, PlanReport, PlanTask, Target, WholeInput};
 use vivat_shared::attempt::counters::MAP_INPUT_BYTES;
 use vivat_shared::details::{AbsentColumn, Details, Observations, TerminalResult, WidenedColumn};
@@ -12,7 +13,7 @@ use super::load::{LoadPlan, unknown_column};
 use super::stored_plan::StoredPlan;
 use super::survey::{Surveyor, Unplanned};
 use crate::delta;
-use crate::dialect::syntax::{SqlError, TARGET};
+use crate::dialect::syntax::{SqlError, TARGET, with_empty_input};
 use crate::dialect::text_values::TextUses;
 use crate::differences::forget_notes;
 use crate::lineage::passed_on;
@@ -187,7 +188,7 @@ impl Planner<'_> {
                 }
                 Err(error) if self.doubts.doubts_all || self.is_certain() => {
                     let uses = self.script.text_values.uses();
-                    let error = explained(self.runtime.error(&error), &uses);
+                    let error = explained(self.query_error(&error), &uses);
                     return Err(self.with_widened_columns(error)?.into());
                 }
                 Err(_) => self.doubts.doubts_all = true,
@@ -209,7 +210,7 @@ impl Planner<'_> {
         )?;
         let logical = runtime
             .plan(self.script.logical(&inputs))?
-            .map_err(|error| runtime.error(&error))?;
+            .map_err(|error| self.query_error(&error))?;
 
         let access = Access::from_files(self.tables.iter().flat_map(InspectedInput::files));
         runtime
@@ -319,6 +320,21 @@ impl Planner<'_> {
         Ok(absent)
     }
 
+    /// Converts a query's mistake. An empty input may be why a column is unknown.
+    fn query_error(&self, error: &DataFusionError) -> EngineError {
+        let mut error = self.runtime.error(error);
+        if let EngineError::Parameter { detail, .. } = &mut error
+            && let Some(input) = self
+                .tables
+                .iter()
+                .find_map(InspectedInput::display_if_empty)
+            && let Some(message) = with_empty_input(detail, input)
+        {
+            *detail = message;
+        }
+        error
+    }
+
     /// Adds to a query's mistake which files of a load have changed its types.
     fn with_widened_columns(&self, mut error: EngineError) -> Result<EngineError, EngineError> {
         if let (Some(load), EngineError::Parameter { detail, .. }) = (self.load()?, &mut error) {
@@ -365,7 +381,7 @@ impl Planner<'_> {
                 doubts.is_for_terminal = self.task.details.all::<TerminalResult>().next().is_some();
             }
             Err(error) if is_wrong_name(&error, &self.tables) => {
-                return Err(self.runtime.error(&error));
+                return Err(self.query_error(&error));
             }
             Ok(_) | Err(_) => {
                 doubts.used = UsedColumns::default();

@@ -22,8 +22,8 @@ use vivat_engine::program::parameters::{
     ParameterError, ParameterKind, ParameterSpec, Parameters, flag, text,
 };
 use vivat_mapreduce::{
-    CloseContext, Closed, Counter, CsvRow, Emit, MapContext, Mapper, Output, Parts, Program,
-    ProgramError, Record, ReduceContext, Reducer, Values as Matrices,
+    CloseContext, Closed, Counter, CsvRow, Emit, MapContext, Mapper, Output, Parts, PassedOver,
+    Program, ProgramError, Record, ReduceContext, Reducer, Tally, Values as Matrices,
 };
 use vivat_shared::job::{InputFormat, StepSpec};
 
@@ -273,6 +273,7 @@ impl Program for LinearRegression {
             categories,
             codes: text_codes.ordinals,
             left_out: context.counter(LEFT_OUT)?,
+            passed_over: context.passed_over(PassedOver::IncompleteRow),
             row: CsvRow::of(context),
             read: Numbers::new(false),
             values: vec![0.0; place + 1],
@@ -316,6 +317,7 @@ struct AddRows<'t> {
     /// The codes of the ordinal columns.
     codes: Vec<Codes>,
     left_out: Counter,
+    passed_over: Tally,
     row: CsvRow,
     read: Numbers<f64>,
     /// The current row of the matrix.
@@ -357,6 +359,7 @@ impl Mapper<u32, Vec<u8>> for AddRows<'_> {
         if !is_whole || target.is_nan() {
             self.gram.left_out += 1;
             self.left_out.add(1);
+            self.passed_over.add(record.offset);
             return Ok(());
         }
         if let Some(last) = self.values.last_mut() {

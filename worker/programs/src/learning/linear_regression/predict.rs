@@ -9,8 +9,8 @@ use vivat_engine::program::parameters::{
     ParameterError, ParameterKind, ParameterSpec, Parameters, text,
 };
 use vivat_mapreduce::{
-    Counter, CsvHeader, CsvRow, Emit, EncodedKey, MapContext, Mapper, Output, Program,
-    ProgramError, Record, ReduceContext, Reducer, Values as Lines,
+    Counter, CsvHeader, CsvRow, Emit, EncodedKey, MapContext, Mapper, Output, PassedOver, Program,
+    ProgramError, Record, ReduceContext, Reducer, Tally, Values as Lines,
 };
 use vivat_shared::job::{InputFormat, StepSpec};
 
@@ -144,6 +144,7 @@ impl Program for LinearPredict {
             read: Numbers::new(self.unseen_is_missing),
             line: Vec::new(),
             not_predicted: context.counter(NOT_PREDICTED)?,
+            passed_over: context.passed_over(PassedOver::NoPrediction),
         })
     }
 
@@ -222,6 +223,7 @@ struct Predict<'t> {
     read: Numbers<f64>,
     line: Vec<u8>,
     not_predicted: Counter,
+    passed_over: Tally,
 }
 
 impl Mapper<(u32, u64), Vec<u8>> for Predict<'_> {
@@ -257,6 +259,7 @@ impl Mapper<(u32, u64), Vec<u8>> for Predict<'_> {
             true => shown(sum + 0.0),
             false => {
                 self.not_predicted.add(1);
+                self.passed_over.add(record.offset);
                 String::new()
             }
         };

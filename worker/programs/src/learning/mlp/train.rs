@@ -7,7 +7,7 @@ use vivat_engine::program::entry::Built;
 use vivat_engine::program::parameters::Parameters;
 use vivat_engine::{Runner, TableView};
 use vivat_mapreduce::{
-    CloseContext, Closed, CsvHeader, Emit, MapContext, Mapper, Output, Parts, Program,
+    CloseContext, Closed, CsvHeader, Emit, MapContext, Mapper, Output, Parts, PassedOver, Program,
     ProgramError, Record, ReduceContext, Reducer, SideFiles, Values,
 };
 
@@ -128,7 +128,7 @@ impl Train {
 }
 
 /// The facts of a model that are shown as metrics of its round.
-const METRICS: [&str; 8] = [
+const METRICS: [&str; 9] = [
     "train_error",
     "train_loss",
     "validation_error",
@@ -137,6 +137,7 @@ const METRICS: [&str; 8] = [
     "eta",
     "rows",
     "shards",
+    "best_round",
 ];
 
 /// What a round starts with.
@@ -353,6 +354,7 @@ impl Mapper<u64, Vec<u8>> for Shard<'_> {
         if self.rows.count() == 0 {
             if self.is_whole {
                 self.context.counter("mlp.empty-shards")?.add(1);
+                self.context.passed_over(PassedOver::EmptyShard).add(0);
             }
             return Ok(());
         }

@@ -54,7 +54,7 @@ impl Table {
             }
         }
         if rows.is_empty() {
-            return Err(wrong("there is no header"));
+            return Err(wrong("the file is empty, so there is no header"));
         }
         let names = rows.remove(0).fields;
         let names: Vec<_> = names.iter().map(|it| it.trim_ascii().to_vec()).collect();

@@ -1,7 +1,7 @@
 //! Finds the pages that link to a page.
 //!
 //! In format text, each line is a source and the pages that it links to, separated by tabs. Lines
-//! without a tab are skipped and counted in the counter `reverse-links.not-links`. In format
+//! without a tab are skipped, reported, and counted in `reverse-links.not-links`. In format
 //! whole-file, each file is an HTML page, and its name is the source. Its links are the `href`s of
 //! its `a` and `area` elements. They are resolved against the file's name, or against the page's
 //! `base` element, see [`resolve`]. Links within the page and links that do not lead to a page
@@ -21,7 +21,7 @@ use vivat_engine::program::entry::{Built, Format, ProgramEntry, built};
 use vivat_engine::program::parameters::Parameters;
 use vivat_mapreduce::{
     BYTE_ORDER_MARK, Block, Combiner, Counter, Emit, EncodedKey, Framing, MapContext, Mapper,
-    Output, Program, ProgramError, Record, ReduceContext, Reducer, Values,
+    Output, PassedOver, Program, ProgramError, Record, ReduceContext, Reducer, Tally, Values,
 };
 
 use crate::tables::tuple::first_partition;
@@ -62,6 +62,8 @@ impl Program for ReverseLinks {
         Ok(FindLinks {
             source: context.display,
             not_links: context.counter(NOT_LINKS)?,
+            lines_without_tab: context.passed_over(PassedOver::NoLinkLine),
+            pages_without_links: context.passed_over(PassedOver::NoLinks),
         })
     }
 
@@ -77,6 +79,8 @@ impl Program for ReverseLinks {
 struct FindLinks<'t> {
     source: &'t str,
     not_links: Counter,
+    lines_without_tab: Tally,
+    pages_without_links: Tally,
 }
 
 /// The beginnings of web pages, in lower case.
@@ -98,9 +102,13 @@ impl FindLinks<'_> {
         Err(ProgramError::at(block.offset, detail))
     }
 
-    fn line<E: Emit<Link, ()>>(&mut self, line: &[u8], emit: &mut E) {
+    fn line<E: Emit<Link, ()>>(&mut self, record: Record<'_>, emit: &mut E) {
+        let line = record.bytes;
         let Some(tab) = memchr(b'\t', line) else {
             self.not_links.add(1);
+            if !line.trim_ascii().is_empty() {
+                self.lines_without_tab.add(record.offset);
+            }
             return;
         };
         let (source, targets) = (&line[..tab], &line[tab + 1..]);
@@ -120,10 +128,15 @@ impl FindLinks<'_> {
         if let Some(base) = base {
             page = page.with_base(&text(&base));
         }
+        let mut has_links = false;
         for href in hrefs {
             if let Some(target) = page.target(&text(&href)) {
                 emit.emit((target.as_bytes(), self.source.as_bytes()), ());
+                has_links = true;
             }
+        }
+        if !has_links {
+            self.pages_without_links.add(0);
         }
     }
 }
@@ -134,7 +147,7 @@ impl Mapper<Link, ()> for FindLinks<'_> {
         record: Record<'_>,
         emit: &mut E,
     ) -> Result<(), ProgramError> {
-        self.line(record.bytes, emit);
+        self.line(record, emit);
         Ok(())
     }
 
@@ -153,7 +166,7 @@ impl Mapper<Link, ()> for FindLinks<'_> {
         }
         let mut records = 0;
         for record in block.records() {
-            self.line(record.bytes, emit);
+            self.line(record, emit);
             records += 1;
         }
         Ok(records)

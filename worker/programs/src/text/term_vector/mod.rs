@@ -1,8 +1,8 @@
 //! Lists the terms that distinguish documents: the most frequent words of each, without stop words.
 //!
 //! With `by=document`, each input file is a document. With `by=host`, each line is a URL, a tab and
-//! text, and all texts of one host form a document. Other lines are skipped and counted in
-//! `term-vector.not-url-lines`.
+//! text, and all texts of one host form a document. Other lines are skipped, reported to the
+//! user, and counted in `term-vector.not-url-lines`.
 //!
 //! Terms are sorted by descending count, and by their bytes if the counts are equal.
 
@@ -101,6 +101,7 @@ impl Program for TermVector {
             program: self,
             display: context.display.as_bytes(),
             not_url_lines: context.counter(NOT_URL_LINES)?,
+            passed_over: context.passed_over(PassedOver::NoUrlLine),
             no_utf8: context.passed_over(PassedOver::NoUtf8),
             folded: Vec::new(),
         })
@@ -128,6 +129,7 @@ struct CountTerms<'t> {
     program: &'t TermVector,
     display: &'t [u8],
     not_url_lines: Counter,
+    passed_over: Tally,
     no_utf8: Tally,
     folded: Vec<u8>,
 }
@@ -153,14 +155,20 @@ impl Mapper<Term, u64> for CountTerms<'_> {
     ) -> Result<(), ProgramError> {
         let mut is_utf8 = true;
         if self.program.by_host {
+            let mut offset = record.offset;
             for line in record.bytes.split(|byte| *byte == b'\n') {
                 match host_and_text(line) {
                     Some((host, text)) => {
                         is_utf8 &= self.text(&host.to_ascii_lowercase(), text, emit);
                     }
                     None if line.is_empty() => {}
-                    None => self.not_url_lines.add(1),
+                    None if line.trim_ascii().is_empty() => self.not_url_lines.add(1),
+                    None => {
+                        self.not_url_lines.add(1);
+                        self.passed_over.add(offset);
+                    }
                 }
+                offset += line.len() as u64 + 1;
             }
         } else {
             is_utf8 = self.text(self.display, record.bytes, emit);

@@ -8,9 +8,10 @@ use std::sync::LazyLock;
 use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::sql::sqlparser::tokenizer::Location;
 use regex::Regex;
+use vivat_shared::shown::shown;
 
-use super::SqlError;
 use super::error::unknown;
+use super::{SqlError, divisions};
 
 const CORRELATED: &str = "this subquery's use of the outer row is not supported: use that only in \
     its `where`, with `=`, and without `offset` or a limit above 1; or write a join, an \
@@ -88,11 +89,35 @@ impl SqlError {
             DataFusionError::NotImplemented(what) => {
                 reworded(&format!("this is not supported: {what}"))
             }
+            other if other.message().ends_with("Divide by zero error") => {
+                divisions::explain("Divide by zero", text)
+            }
+            other
+                if other
+                    .message()
+                    .ends_with("an interval multiplied or divided by 0") =>
+            {
+                divisions::explain("an interval is divided by 0", text)
+            }
             other => reworded(&other.message()),
         };
         let place = span.map(|span| Location::new(span.start.line, span.start.column));
         Self::new(&problem).at(text, place.unwrap_or(Location::empty()))
     }
+}
+
+/// Adds to the message about an unknown column that an input is empty. Returns `None` for any other
+/// message.
+pub(crate) fn with_empty_input(message: &str, input: &str) -> Option<String> {
+    let (problem, place) = message.split_at(message.find('\n').unwrap_or(message.len()));
+    if !problem.contains("there is no column `") {
+        return None;
+    }
+    // An empty file has no format, so it is read as lines. That column would only mislead.
+    let problem = problem
+        .trim_end_matches("; there are: line")
+        .trim_end_matches(": did you mean `line`?");
+    Some(format!("{problem}; {} is empty{place}", shown(input)))
 }
 
 /// Returns true if a query calls a function that the session lacks.

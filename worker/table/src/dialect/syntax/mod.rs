@@ -4,6 +4,7 @@ mod advice;
 mod by_key;
 mod catalog;
 mod copy;
+mod divisions;
 mod engine_errors;
 mod error;
 pub(crate) mod names;
@@ -17,7 +18,7 @@ mod upkeep;
 
 pub use catalog::{Action, Catalog, Query};
 pub use copy::CopyTarget;
-pub(crate) use engine_errors::{exceeds_spill_limit, is_unknown_function};
+pub(crate) use engine_errors::{exceeds_spill_limit, is_unknown_function, with_empty_input};
 pub(super) use error::Refusal;
 pub use error::SqlError;
 pub(crate) use parse::{Parsed, check, check_condition, condition, deep_thread, script};
