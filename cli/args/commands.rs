@@ -52,7 +52,7 @@ pub struct CommandArgs {
     #[arg(long, value_name = "PATH,...", value_delimiter = ',')]
     pub command_reads: Vec<PathBuf>,
     /// Maximum memory of one command and its processes [default: three quarters of the machine's
-    /// memory, divided by the slots]
+    /// or control group's memory, divided by the slots]
     #[arg(long, value_name = "BYTES")]
     pub command_memory: Option<ByteSize>,
     /// What tasks may ask for with --needs, beside a core for each slot: gpu=2

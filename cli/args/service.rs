@@ -14,7 +14,8 @@ pub enum ServiceCommand {
         vivat service install --user --cluster 10.0.0.1:7070 --hours 22:00-07:00\n\n\
         It is a unit of systemd, or on macOS a file for launchd. With systemd, the service's \
         control group enforces --cores and --memory, for the commands of jobs too. The \
-        worker enforces --disk, --bandwidth and --hours.")]
+        worker enforces --disk, --bandwidth and --hours. Installing again replaces the \
+        settings and restarts the worker.")]
     Install(InstallArgs),
     /// Stop that worker and remove the service; its directory stays
     #[command(after_help = "Examples:\n  sudo vivat service remove\n  vivat service remove --user")]

@@ -1,5 +1,6 @@
 //! This process and its operating system: signals, limits, logs and standard streams.
 
+pub mod account;
 pub mod allocator;
 pub mod control_socket;
 pub mod descriptors;

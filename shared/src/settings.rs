@@ -20,6 +20,8 @@ pub const COMMAND_MEMORY_LABEL: &str = "setting.command-memory";
 pub const COMMAND_READS_LABEL: &str = "setting.command-reads";
 /// [`ON`] if jobs may not use the worker's own credentials. Missing if they may.
 pub const KEEPS_CREDENTIALS_LABEL: &str = "setting.keeps-credentials";
+/// The ids of the worker's user and groups, as `UID:GID:GID...`. Missing up to release 0.5.0.
+pub const USER_LABEL: &str = "setting.user";
 
 /// The value of a setting that is on.
 pub const ON: &str = "on";

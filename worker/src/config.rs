@@ -21,7 +21,7 @@ use vivat_shared::resources::{CORES, Device, Gpu, MEMORY, Resources};
 
 use crate::hours::Hours;
 use crate::start_error::StartError;
-use crate::system::memory_bytes;
+use crate::system::usable_memory_bytes;
 
 /// Default memory of one slot, in bytes: 256 MiB.
 pub const SLOT_MEMORY_BYTES_DEFAULT: usize = 256 * 1024 * 1024;
@@ -260,13 +260,13 @@ impl WorkerConfig {
     }
 }
 
-/// All commands together may use this part of the machine's memory.
+/// All commands together may use this part of the machine's memory, or of the control group's.
 const MEMORY_SHARE: (u64, u64) = (3, 4);
 
 /// Returns the memory limit of one command when `commands` run at once.
 #[must_use]
 pub fn command_memory_bytes(commands: u32) -> u64 {
-    memory_bytes() / MEMORY_SHARE.1 * MEMORY_SHARE.0 / u64::from(commands.max(1))
+    usable_memory_bytes() / MEMORY_SHARE.1 * MEMORY_SHARE.0 / u64::from(commands.max(1))
 }
 
 #[cfg(test)]
@@ -302,6 +302,6 @@ mod tests {
         let mut config = WorkerConfig::new("worker".into(), Vec::new());
         config.slots = 2;
         let one = config.rules().commands.memory_bytes.unwrap();
-        assert!(one > 0 && one * 2 < memory_bytes(), "{one}");
+        assert!(one > 0 && one * 2 < usable_memory_bytes(), "{one}");
     }
 }

@@ -11,8 +11,6 @@ use vivat_proto::v1::MachineLoad;
 
 use crate::usage::{CommandUsage, ThreadUsage};
 
-/// The file in which a container finds its memory limit.
-const CGROUP_MEMORY: &str = "/sys/fs/cgroup/memory.max";
 /// With this niceness a slot gets about a tenth of the time of a normal thread when both want to
 /// run.
 const TASK_NICENESS: i32 = 10;
@@ -25,22 +23,10 @@ thread_local! {
     static THREAD_ID: u32 = rustix::thread::gettid().as_raw_nonzero().get().cast_unsigned();
 }
 
-/// Returns the memory of this machine, or of this container if its limit is lower.
-pub(crate) fn memory_bytes() -> u64 {
-    let all = machine_memory_bytes();
-    let own = fs::read_to_string(CGROUP_MEMORY).ok();
-    let own = own.and_then(|text| text.trim().parse().ok());
-    own.map_or(all, |own: u64| own.min(all))
-}
-
 /// Returns the memory of this machine, or the lowest limit of this process's control groups.
 #[must_use]
 pub fn usable_memory_bytes() -> u64 {
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    groups
-        .lines()
-        .filter_map(|line| group_limit_bytes(Path::new("/sys/fs/cgroup"), line))
-        .fold(memory_bytes(), u64::min)
+    machine_memory_bytes().min(vivat_exec::group_memory_bytes().unwrap_or(u64::MAX))
 }
 
 /// Returns true if a control group gives this process less memory than the machine has.
@@ -52,22 +38,6 @@ pub fn is_memory_limited() -> bool {
 fn machine_memory_bytes() -> u64 {
     let machine = sysinfo();
     u64::from(machine.mem_unit).saturating_mul(machine.totalram)
-}
-
-/// Returns the lowest limit of the group in a line of `/proc/self/cgroup`, and of those above it.
-/// A container may see the host's path in that line, and its own group at the top.
-fn group_limit_bytes(mounts: &Path, line: &str) -> Option<u64> {
-    let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-    let (top, file) = match controllers {
-        "" => (mounts.to_owned(), "memory.max"),
-        "memory" => (mounts.join("memory"), "memory.limit_in_bytes"),
-        _ => return None,
-    };
-    Path::new(group)
-        .ancestors()
-        .filter_map(|group| fs::read_to_string(top.join(group).join(file)).ok())
-        .filter_map(|limit| limit.trim().parse().ok())
-        .min()
 }
 
 /// Returns the load of the whole machine.
@@ -214,23 +184,5 @@ mod tests {
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
         assert!(!own_thread(thread_id()).unwrap().is_in_io);
-    }
-
-    #[test]
-    fn lowest_limit_above_a_process_counts_in_both_versions_of_control_groups() {
-        let mounts = tempfile::tempdir().unwrap();
-        for (file, limit) in [
-            ("a/memory.max", "500\n"),
-            ("a/b/memory.max", "900\n"),
-            ("c/memory.max", "max\n"),
-            ("memory/memory.limit_in_bytes", "400\n"),
-        ] {
-            let path = mounts.path().join(file);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, limit).unwrap();
-        }
-        let limits = ["0::/a/b", "0::/c", "4:memory:/docker/1f", "1:cpu:/a"]
-            .map(|line| group_limit_bytes(mounts.path(), line));
-        assert_eq!(limits, [Some(500), None, Some(400), None]);
     }
 }

@@ -21,7 +21,7 @@ use crate::app::table::facts;
 use crate::args::FlagSources;
 use crate::args::job::PlanArgs;
 use crate::commands::run::embedded;
-use crate::commands::run::submit::needs_upload;
+use crate::commands::run::transfer::{Attendance, Transfer};
 use crate::draft::reading::reading_of;
 use crate::draft::{Draft, paths, sharing};
 
@@ -40,10 +40,12 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
         &host,
     )?;
     let files: Vec<&Path> = draft.files_of_this_host().collect();
-    let (nodes, uploads) = match &client {
-        Some(it) => (it.list_workers().await?, needs_upload(it, &files).await?),
-        None => (Vec::new(), false),
-    };
+    let (mut nodes, mut uploads) = (Vec::new(), false);
+    if let Some(client) = &client {
+        nodes = client.list_workers().await?;
+        let transfer = Transfer::choose(client, &draft, &files, Attendance::Waits).await?;
+        uploads = transfer == Transfer::Everything;
+    }
     let workers = candidates(&nodes, spec.clone(), !files.is_empty() && !uploads);
     let slots = workers.iter().filter(|it| it.fits).map(|it| it.slots).sum();
     let client = client.as_ref();

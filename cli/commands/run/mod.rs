@@ -10,6 +10,7 @@ mod remarks;
 mod reupload;
 pub mod sequential;
 pub mod submit;
+pub mod transfer;
 pub mod upload;
 
 use std::io::{self, IsTerminal};
@@ -29,7 +30,8 @@ use self::embedded::Embedded;
 use self::fetch::Fetch;
 use self::fit::fit_to_cluster;
 use self::reupload::Reupload;
-use self::submit::{needs_upload, submit_draft, upload_and_submit};
+use self::submit::{submit_draft, upload_and_submit};
+use self::transfer::{Attendance, Transfer};
 use super::result::file::ResultFile;
 use super::result::{parts, table_file};
 use crate::app::follow::{Ended, follow};
@@ -124,8 +126,8 @@ async fn run_watched(
         let scratch = std::env::temp_dir();
         let result = draft.output.is_none().then_some(scratch.as_path());
         let files: Vec<&Path> = draft.files_of_this_host().chain(result).collect();
-        let needs_upload = tokio::select! {
-            needs_upload = needs_upload(&client, &files) => needs_upload?,
+        let transfer = tokio::select! {
+            transfer = Transfer::choose(&client, &draft, &files, Attendance::Prints) => transfer?,
             () = interrupt.wait() => return Err(interrupted("the job")),
         };
         let run = Run {
@@ -136,9 +138,10 @@ async fn run_watched(
             ended,
         };
         let page = page(app, &client, ui).await?;
-        let result = match needs_upload {
-            true => run.run_with_upload(&mut draft, &mut interrupt).await,
-            false => run.run(&draft, &mut interrupt).await,
+        let result = if transfer == Transfer::Nothing {
+            run.run(&draft, &mut interrupt).await
+        } else {
+            run.run_copying(&mut draft, transfer, &mut interrupt).await
         };
         keep(app, page, &mut interrupt).await;
         return result;
@@ -239,14 +242,15 @@ impl Run<'_> {
         result
     }
 
-    /// Copies local files to the workers first, and fetches the result at the end. `data put` and
+    /// Uploads local files if `transfer` says so, and fetches the result at the end. `data put` and
     /// `data get` handle Ctrl-C themselves.
-    async fn run_with_upload(
+    async fn run_copying(
         &self,
         draft: &mut Draft,
+        transfer: Transfer,
         interrupt: &mut Interrupt,
     ) -> Result<(), Failure> {
-        let (mut job, fetched) = self.upload_and_follow(draft, interrupt).await?;
+        let (mut job, fetched) = self.upload_and_follow(draft, transfer, interrupt).await?;
         if let Some(fetch) = &fetched {
             fetch.add_details(self.app, self.client, &mut job).await;
         }
@@ -276,12 +280,14 @@ impl Run<'_> {
     async fn upload_and_follow(
         &self,
         draft: &mut Draft,
+        transfer: Transfer,
         interrupt: &mut Interrupt,
     ) -> Result<(JobView, Option<Fetch>), Failure> {
         let (app, client) = (self.app, self.client);
         let mut reupload = Reupload::new(draft);
         loop {
-            let (submitted, fetched) = upload_and_submit(app, client, draft, true, true).await?;
+            let (submitted, fetched) =
+                upload_and_submit(app, client, draft, transfer, true).await?;
             reupload.remove_obsolete(client).await;
             let time_left = reupload.time_left(self.timeout);
             let following = self.follow(submitted.job, time_left, interrupt);

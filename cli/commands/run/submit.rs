@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use vivat_client::{LeaderClient, Submitted, host};
-use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::input_list;
 use vivat_shared::job::{JobSpec, OutputLocation};
 use vivat_shared::view::JobState;
@@ -15,6 +14,7 @@ use super::fit::{check_level, fit_to_cluster, note_missing_secrets};
 use super::input_names;
 use super::remarks::note_early;
 use super::reupload::Reupload;
+use super::transfer::{Attendance, Transfer, needs_upload};
 use super::upload::{UploadScope, upload};
 use crate::app::App;
 use crate::app::follow::follow;
@@ -50,11 +50,16 @@ pub async fn submit_as(
     note_early(app, &mut draft);
     let is_file = |path: &&Path| !piped::is_piped(path);
     let files: Vec<&Path> = draft.files_of_this_host().filter(is_file).collect();
-    let needs_upload = needs_upload(&client, &files).await?;
+    let attendance = if waits {
+        Attendance::Waits
+    } else {
+        Attendance::Detaches
+    };
+    let transfer = Transfer::choose(&client, &draft, &files, attendance).await?;
     let mut reupload = Reupload::new(&draft);
     let (mut job, fetched) = loop {
         let (submitted, fetched) =
-            upload_and_submit(app, &client, &mut draft, needs_upload, waits).await?;
+            upload_and_submit(app, &client, &mut draft, transfer, waits).await?;
         reupload.remove_obsolete(&client).await;
         let id = submitted.job;
         if !submitted.created {
@@ -97,7 +102,7 @@ pub async fn submit_as(
     ended
 }
 
-/// Copies local files to the cluster if `needs_upload`, and submits the job. Also returns the
+/// Copies local files to the cluster as `transfer` says, and submits the job. Also returns the
 /// output's location if it is local and no worker can write there: the caller must fetch the result
 /// when the job is done.
 ///
@@ -108,11 +113,13 @@ pub async fn upload_and_submit(
     app: &App,
     client: &LeaderClient,
     draft: &mut Draft,
-    needs_upload: bool,
+    transfer: Transfer,
     waits: bool,
 ) -> Result<(Submitted, Option<Fetch>), Failure> {
     check_level(client, draft).await?;
-    let in_place = if needs_upload {
+    let needs_upload = transfer == Transfer::Everything;
+    let needs_fetch = transfer != Transfer::Nothing;
+    let in_place = if needs_fetch {
         paths_in_place(client, draft).await?
     } else {
         Vec::new()
@@ -120,7 +127,7 @@ pub async fn upload_and_submit(
     let host = host::identity();
     let output = draft.output.clone();
     let (output, fetched) = match output {
-        Some(place) if needs_upload && !place.everyone && !in_place.contains(&place.path) => {
+        Some(place) if needs_fetch && !place.everyone && !in_place.contains(&place.path) => {
             if draft.reuses() {
                 return Err(Failure::usage(format!(
                     "--reuse: no worker can read `{}`",
@@ -206,31 +213,4 @@ async fn send(
     // Only a try whose reply was lost can have used a new key before.
     submitted.created |= draft.key.is_none();
     Ok(submitted)
-}
-
-/// Returns true if local files must be copied to the workers. That is so if some workers are alive,
-/// but none of them runs on this machine with access to these files. If no worker is alive, the job
-/// may wait for one on this machine, and `job why` says so. Standard input is always copied,
-/// because it ends with the command.
-///
-/// # Errors
-///
-/// If there is no leader.
-pub async fn needs_upload(client: &LeaderClient, files: &[&Path]) -> Result<bool, Failure> {
-    if files.is_empty() {
-        return Ok(false);
-    }
-    if files.iter().any(|path| piped::is_piped(path)) {
-        return Ok(true);
-    }
-    let host = host::identity();
-    let nodes = client.list_workers().await?;
-    let any_live = nodes.iter().any(|node| node.worker.state.is_connected());
-    let any_here = nodes.iter().any(|node| {
-        let label = node.worker.labels.get(OPEN_FILES_LABEL);
-        let open = OpenFiles::from_label(label.map(String::as_str));
-        let is_here = node.host == host && node.worker.state.is_connected();
-        is_here && files.iter().all(|path| open.have(path))
-    });
-    Ok(any_live && !any_here)
 }

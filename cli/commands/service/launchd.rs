@@ -21,6 +21,8 @@ const LABEL: &str = "vivat.worker";
 /// Where a user's worker keeps its state, below the home directory.
 const USER_DIR: &str = "Library/Application Support/vivat/worker";
 const LOG: &str = "worker.log";
+/// Homebrew's directories, and then the only ones that launchd would give a service.
+const SEARCH_PATH: &str = "/opt/homebrew/bin:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin";
 /// How long launchd waits for a worker without `--leave-within`, in seconds.
 const STOP_S: u64 = 20;
 
@@ -143,10 +145,12 @@ fn property_list(service: &WorkerService, dir: &Path, user: Option<&str>) -> Str
         ("ExitTimeOut", format!("<integer>{stop_seconds}</integer>")),
     ];
     entries.extend(user.map(|user| ("UserName", string(user))));
-    if let Some(token) = &service.token {
-        let variables = format!("<dict><key>VIVAT_WORKER_JOIN</key>{}</dict>", string(token));
-        entries.push(("EnvironmentVariables", variables));
-    }
+    let path = string(search_path(user.is_none()));
+    let token = service.token.as_ref().map_or_else(String::new, |token| {
+        format!("<key>VIVAT_WORKER_JOIN</key>{}", string(token))
+    });
+    let variables = format!("<dict><key>PATH</key>{path}{token}</dict>");
+    entries.push(("EnvironmentVariables", variables));
 
     let entries: String = entries
         .iter()
@@ -156,6 +160,18 @@ fn property_list(service: &WorkerService, dir: &Path, user: Option<&str>) -> Str
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<plist version=\"1.0\">\n<dict>\n\
          {entries}</dict>\n</plist>\n"
     )
+}
+
+/// Returns the worker's `PATH`. It begins with the present one if the service is this user's own.
+fn search_path(is_own: bool) -> String {
+    let present = env::var("PATH").ok().filter(|_| is_own).unwrap_or_default();
+    let mut folders = Vec::new();
+    for folder in present.split(':').chain(SEARCH_PATH.split(':')) {
+        if folder.starts_with('/') && !folders.contains(&folder) {
+            folders.push(folder);
+        }
+    }
+    folders.join(":")
 }
 
 fn string(text: impl AsRef<OsStr>) -> String {

@@ -80,7 +80,9 @@ pub(super) fn install(app: &App, args: &InstallArgs) -> Result<(), Failure> {
         }
     })?;
     systemctl(scope, &["daemon-reload"])?;
-    systemctl(scope, &["enable", "--now", NAME])?;
+    systemctl(scope, &["enable", NAME])?;
+    // `enable --now` would leave a running worker with its old settings.
+    systemctl(scope, &["restart", NAME])?;
     app.note(&format!("written: {}", path.display()));
     let user = if scope.user { "--user " } else { "" };
     app.note(&format!("its log: journalctl {user}--unit {NAME}"));
@@ -136,7 +138,16 @@ fn unit(scope: ScopeArgs, flags: &[OsString]) -> Result<String, Failure> {
         token,
         worker,
     } = service;
-    let mut command: Vec<String> = words.iter().map(|word| quoted(word)).collect();
+    let paths = [&here, &worker.dir]
+        .into_iter()
+        .chain(worker.files.iter().flatten());
+    let texts = words.iter().map(OsString::as_os_str);
+    texts
+        .chain(paths.map(|path| path.as_os_str()))
+        .try_for_each(check_text)?;
+
+    let mut command = vec![quoted_program(Path::new(&words[0]))?];
+    command.extend(words[1..].iter().map(|word| quoted(word)));
     if !names_dir {
         // Not quoted, because the percent sign is meant for systemd.
         command.push(format!("--dir {default_dir}"));
@@ -150,7 +161,7 @@ fn unit(scope: ScopeArgs, flags: &[OsString]) -> Result<String, Failure> {
             ("CPUQuota", format!("{}%", worker.cores_or_all().percent())),
             ("MemoryMax", format!("{}M", memory_mib(&worker))),
         ],
-        added: vec![format!("WorkingDirectory={optional}{}", here.display())],
+        added: vec![format!("WorkingDirectory={optional}{}", sole_path(&here))],
         left_out: Vec::new(),
     };
     if let Some(seconds) = stop_seconds {
@@ -159,7 +170,7 @@ fn unit(scope: ScopeArgs, flags: &[OsString]) -> Result<String, Failure> {
     if token.is_some() {
         let path = place(scope)?.with_extension(TOKEN_FILE);
         unit.added
-            .push(format!("EnvironmentFile={}", path.display()));
+            .push(format!("EnvironmentFile={}", sole_path(&path)));
     }
     if scope.user {
         unit.left_out.extend(SYSTEM_ONLY);
@@ -202,7 +213,7 @@ fn owned(dir: &Path) -> Result<[String; 2], Failure> {
     })?;
     Ok([
         format!("User={}", metadata.uid()),
-        format!("ReadWritePaths={}", dir.display()),
+        format!("ReadWritePaths={}", quoted_item(&dir.to_string_lossy())),
     ])
 }
 
@@ -212,7 +223,7 @@ fn opened(here: &Path, worker: &WorkerArgs) -> Vec<String> {
     let files = worker.files.iter().flatten();
     let paths = files.map(|path| format!("-{}", here.join(path).display()));
     paths
-        .map(|path| format!("ReadWritePaths={}", quoted(OsStr::new(&path))))
+        .map(|path| format!("ReadWritePaths={}", quoted_item(&path)))
         .collect()
 }
 
@@ -221,9 +232,49 @@ fn memory_mib(worker: &WorkerArgs) -> u64 {
     worker.memory.bytes().div_ceil(MIB) + PROCESS_MIB + COMMANDS_MIB * slots
 }
 
-/// Quotes a word of a command for systemd.
+/// Refuses what a line of a unit cannot hold.
+fn check_text(text: &OsStr) -> Result<(), Failure> {
+    if text
+        .to_str()
+        .is_some_and(|text| !text.contains(['\n', '\r']))
+    {
+        return Ok(());
+    }
+    let shown = text.to_string_lossy().escape_debug().to_string();
+    let message = format!("a unit cannot hold `{shown}`: it has a line end, or is not UTF-8");
+    Err(Failure::usage(message).hint("choose another name"))
+}
+
+/// Escapes the path of a setting that takes only one. There, systemd does not remove quotes.
+fn sole_path(path: &Path) -> String {
+    let mut text = path.to_string_lossy().replace('%', "%%");
+    // A blank at the end would be dropped, and a backslash would continue the line.
+    if text.ends_with([' ', '\t', '\\']) {
+        text.push('/');
+    }
+    text
+}
+
+/// Quotes the first word of a command, in which systemd expands no variables.
+fn quoted_program(program: &Path) -> Result<String, Failure> {
+    let path = program.to_string_lossy();
+    if path.contains(['"', '\'', '\\']) {
+        let message =
+            format!("systemd runs no program with a quote or backslash in its path: {path}");
+        return Err(Failure::usage(message)
+            .hint("copy the program to /usr/local/bin and install the service with that one"));
+    }
+    Ok(quoted_item(&path))
+}
+
+/// Quotes an argument of a command, in which systemd would expand variables.
 fn quoted(word: &OsStr) -> String {
-    let word = word.to_string_lossy().replace('%', "%%").replace('$', "$$");
+    quoted_item(&word.to_string_lossy().replace('$', "$$"))
+}
+
+/// Quotes an item of a list that systemd splits at blanks.
+fn quoted_item(word: &str) -> String {
+    let word = word.replace('%', "%%");
     let plain = |c: char| c.is_alphanumeric() || "-_./:,=%@+".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         return word;

@@ -6,10 +6,12 @@ use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::settings::{
     BANDWIDTH_LABEL, COMMAND_MEMORY_LABEL, COMMAND_NETWORK_LABEL, COMMAND_READS_LABEL, HOURS_LABEL,
-    KEEPS_CREDENTIALS_LABEL, MEMORY_LABEL, OFF, ON,
+    KEEPS_CREDENTIALS_LABEL, MEMORY_LABEL, OFF, ON, USER_LABEL,
 };
 use vivat_view::failure::Failure;
 use vivat_worker::{WorkerConfig, command_memory_bytes};
+
+use crate::process::account::Account;
 
 /// Maximum length of a list of paths in a label. Masters limit the size of a worker's labels.
 const READS_BYTES_MAX: usize = 2_048;
@@ -35,6 +37,7 @@ pub fn publish(config: &mut WorkerConfig, memory_bytes: u64) {
         (COMMAND_MEMORY_LABEL, Some(command_memory.to_string())),
         (COMMAND_READS_LABEL, fits.then_some(reads)),
         (KEEPS_CREDENTIALS_LABEL, keeps.then(|| ON.to_owned())),
+        (USER_LABEL, Some(Account::current().to_string())),
         (HOURS_LABEL, hours),
         (BANDWIDTH_LABEL, bandwidth.map(|bytes| bytes.to_string())),
     ];

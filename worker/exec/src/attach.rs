@@ -57,7 +57,7 @@ fn locate_environments(typed: &mut String, is_shell: bool, given: &[String], dir
         .iter()
         .map(|word| locate(word).unwrap_or_else(|| word.clone()))
         .collect();
-    if let Some(position) = shell::script_position(&before) {
+    if let Some(position) = crate::shell_options::script_position(&before) {
         words[position] = shell::replace_paths(&before[position], locate);
     }
     if words != before {
@@ -112,7 +112,7 @@ fn bring(
             *word = named(&path, last_part(word), files);
         }
     }
-    if let Some(position) = shell::script_position(&typed).filter(|_| !is_shell) {
+    if let Some(position) = crate::shell_options::script_position(&typed).filter(|_| !is_shell) {
         words[position] = shell::replace_paths(&typed[position], |word| {
             let path = directory.join(word);
             if is_given(word, given) || !path.is_file() {

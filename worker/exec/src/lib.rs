@@ -38,6 +38,7 @@ mod script;
 mod settings;
 mod setup;
 mod shell;
+mod shell_options;
 mod stage;
 mod stderr;
 mod supervisor;
@@ -75,7 +76,7 @@ pub use oracle::{run_alone, set_oracle_secrets};
 pub use sandbox::{PARTS_FOR_SECRETS, missing_parts};
 pub use supervisor::supervise;
 pub use supervisors::set_supervisor;
-pub use system::{delegated as delegated_groups, own_binary};
+pub use system::{delegated as delegated_groups, group_memory_bytes, own_binary};
 #[cfg(feature = "wasm")]
 pub use wasm::ENTRY as MODULE_ENTRY;
 

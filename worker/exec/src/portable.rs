@@ -116,6 +116,12 @@ pub fn delegated() -> Option<PathBuf> {
     None
 }
 
+/// Returns `None`: there are no control groups.
+#[must_use]
+pub fn group_memory_bytes() -> Option<u64> {
+    None
+}
+
 /// A control group. There is none.
 #[derive(Debug)]
 pub(super) enum Group {}

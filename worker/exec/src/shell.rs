@@ -18,22 +18,6 @@ const KEYWORDS: [&str; 10] = [
 const COMMAND_ENDS: &str = "|;&(`\n";
 const WORD_ENDS: &str = "|;&(`\n) \t<>'\"";
 
-/// Returns which word of a command is the script of a shell.
-pub(crate) fn script_position(words: &[String]) -> Option<usize> {
-    let mut words = words.iter().enumerate();
-    words.find(|(_, word)| SHELLS.contains(&last_part(word)))?;
-    // The flags in `sh run.sh -c x` are not the shell's.
-    let mut words = words
-        .skip_while(|(_, word)| word.starts_with("--"))
-        .peekable();
-    words.peek().filter(|(_, word)| !is_script(word))?;
-    words
-        .find(|(_, word)| word.starts_with('-') && !word.starts_with("--") && word.contains('c'))?;
-    words
-        .find(|(_, word)| !word.starts_with('-'))
-        .map(|(position, _)| position)
-}
-
 /// What the next word of a script is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Expected {

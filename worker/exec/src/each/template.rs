@@ -4,7 +4,7 @@ use std::path::Path;
 
 use vivat_shared::details::ForeignPlaceholder;
 
-use crate::shell::script_position;
+use crate::shell_options::{Word, reaches_code};
 
 pub(super) const FILE: &str = "{}";
 pub(super) const OUT: &str = "{out}";
@@ -84,12 +84,19 @@ impl Values<'_> {
         filled + &word[end..]
     }
 
-    /// Returns true if a value would become part of a shell's script, and mean something there.
+    /// Returns true if a value could become part of a shell's script, and mean something there.
     pub fn reach_a_shell(&self, words: &[String]) -> bool {
         let is_plain = |it: char| it.is_alphanumeric() || "._-+/@:,=%".contains(it);
-        let script = script_position(words).map(|position| &words[position]);
-        let mut found = script.into_iter().flat_map(|script| placeholders(script));
-        found.any(|(_, it)| it != BRACES && !self.get(it).chars().all(is_plain))
+        let words: Vec<Word> = words
+            .iter()
+            .map(|word| Word {
+                typed: word.clone(),
+                filled: self.fill(word),
+                is_tainted: placeholders(word)
+                    .any(|(_, found)| found != BRACES && !self.get(found).chars().all(is_plain)),
+            })
+            .collect();
+        words.iter().any(|word| word.is_tainted) && reaches_code(&words)
     }
 }
 
@@ -117,6 +124,30 @@ mod tests {
         let reaches = |line| VALUES.reach_a_shell(&shlex::split(line).unwrap());
         assert!(reaches("nice /bin/bash -o pipefail -ec 'cat {}'"));
         assert!(!reaches("sh -c 'cp \"$1\" {out}' sh {}"));
-        assert!(!reaches("gzip -c {}"));
+        for line in [
+            "fish -c true -C 'cat {}'",
+            "fish --command='cat {}'",
+            "ksh93 'cat {}'",
+            "mksh -T - -c 'cat {}'",
+            "mysh -co x 'cat {}'",
+            "nice -n 1 ssh host cat {}",
+            "su me -c 'cat {}'",
+            "bash --unknown value -c 'cat {}'",
+        ] {
+            assert!(reaches(line), "{line}");
+        }
+        for line in [
+            "gzip -c {}",
+            "rhash -c {}",
+            "nice grep ssh {}",
+            "grep sh --color {}",
+            "env ls -S {}",
+            "flock lock gzip -c {}",
+            "fish -c 'cat $argv' {}",
+            "bash --norc -e run -c {}",
+            "ksh {}",
+        ] {
+            assert!(!reaches(line), "{line}");
+        }
     }
 }

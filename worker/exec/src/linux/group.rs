@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use super::hierarchy::Membership;
 use crate::wire::{Excess, Limits};
 
 /// The attribute that marks a delegated directory.
@@ -23,9 +24,7 @@ const REMOVE_PAUSE: Duration = Duration::from_millis(2);
 /// process. Moves this process to a child group.
 #[must_use]
 pub fn delegated() -> Option<PathBuf> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-    let own = own_group(&mounts, &groups)?;
+    let own = Membership::read().unified_directory()?;
     let top = if is_delegated(&own) {
         let inner = own.join(OWN);
         fs::create_dir_all(&inner).ok()?;
@@ -47,19 +46,6 @@ pub fn delegated() -> Option<PathBuf> {
         }
     }
     Some(top)
-}
-
-/// Returns the directory of this process's group in the cgroup v2 tree.
-fn own_group(mounts: &str, groups: &str) -> Option<PathBuf> {
-    let path = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
-    mounts.lines().find_map(|line| {
-        let (place, kind) = line.split_once(" - ")?;
-        let mut fields = place.split(' ').skip(3);
-        let (root, mount) = (fields.next()?, fields.next()?);
-        let below = Path::new(path).strip_prefix(root).ok()?;
-        kind.starts_with("cgroup2 ")
-            .then(|| Path::new(mount).join(below))
-    })
 }
 
 fn is_delegated(group: &Path) -> bool {
@@ -137,21 +123,6 @@ impl Drop for Group {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn own_group_is_found_where_its_tree_is_mounted() {
-        let mounts = "25 1 0:23 / /proc rw - proc proc rw\n\
-            31 30 0:27 / /sys/fs/cgroup/unified rw,nosuid - cgroup2 cgroup2 rw\n";
-        let groups = "4:memory:/x\n0::/system.slice/vivat.service\n";
-        let found = own_group(mounts, groups).unwrap();
-        let expected = "/sys/fs/cgroup/unified/system.slice/vivat.service";
-        assert_eq!(found, Path::new(expected));
-        let inner = "31 30 0:27 /system.slice /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n";
-        let found = own_group(inner, groups).unwrap();
-        assert_eq!(found, Path::new("/sys/fs/cgroup/vivat.service"));
-        assert_eq!(own_group("", groups), None);
-        assert_eq!(own_group(mounts, "4:memory:/x\n"), None);
-    }
 
     #[test]
     fn limits_are_written_where_they_are_known_and_nowhere_else() {

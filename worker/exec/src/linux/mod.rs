@@ -7,6 +7,7 @@
 mod calls;
 mod files;
 mod group;
+mod hierarchy;
 mod mounts;
 mod private;
 mod processes;
@@ -27,6 +28,7 @@ use vivat_shared::commands::{MissingPart, SandboxPart};
 pub(super) use files::is_supported as confines_files;
 pub(super) use group::Group;
 pub use group::delegated;
+pub use hierarchy::group_memory_bytes;
 pub(super) use private::private_folders;
 pub(super) use processes::{below, cpu_time, kill_all};
 pub(super) use user::{Lease, can_change_users};
