@@ -37,7 +37,8 @@ pub struct InputFile {
     /// CSV need to find their records. Empty otherwise.
     pub header: Vec<u8>,
     /// A checksum of both ends of a local file, which tells a log that has grown from a file that
-    /// was written anew. The log and the state have it in their lists of added fields.
+    /// was written anew. For a web file that tasks read from a copy, it covers all bytes. The log
+    /// and the state have it in their lists of added fields.
     #[serde(skip)]
     pub sample: Option<u32>,
 }

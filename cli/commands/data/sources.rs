@@ -242,7 +242,7 @@ impl SourceFinder {
                 Some(root) => display.strip_prefix(root.as_str()).unwrap_or(display),
                 None => display.rsplit('/').next().unwrap_or(display),
             };
-            let name = name.split(['?', '#']).next().unwrap_or(name).to_owned();
+            let name = name.to_owned();
             if !is_contained(&name) {
                 return Err(Failure::usage(format!(
                     "source `{display}`: it does not end with a file name"

@@ -49,7 +49,9 @@ impl Services {
 
     /// Returns the stores as an attempt's job may reach them.
     pub(crate) fn stores(&self, grant: &Grant) -> Arc<Stores> {
-        Arc::new(self.default_stores.for_job(self.secrets(grant)))
+        let downloads = self.downloads.for_job(grant.attempt.job(), grant.retries);
+        let stores = self.default_stores.for_job(self.secrets(grant));
+        Arc::new(stores.with_downloads(downloads))
     }
 
     /// Stops an attempt and has it handed back, if a secret of its job is gone for its owner.

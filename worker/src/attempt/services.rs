@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use vivat_client::LeaderClient;
 use vivat_engine::SegmentCompression;
-use vivat_files::remote::{Stores, Waiting};
+use vivat_files::remote::{Downloads, Stores, Waiting};
 use vivat_files::rules::Rules;
 use vivat_files::secrets::{OwnCredentials, Secrets};
 use vivat_shared::ids::JobId;
@@ -53,6 +53,7 @@ pub(crate) struct Services {
     pub(super) broadcasts: Broadcasts,
     pub(super) side_files: SideFileCache,
     pub(super) masks: MaskCache,
+    pub(super) downloads: Downloads,
 }
 
 /// What [`Services`] are created from.
@@ -76,6 +77,7 @@ pub(crate) struct ServicesConfig {
 impl Services {
     pub(crate) fn new(config: ServicesConfig) -> Self {
         let stores = Stores::new(config.networks, config.own_credentials, &config.secrets);
+        let dir = config.dir.clone();
         Self {
             attempts: config.attempts,
             dir: config.dir,
@@ -95,6 +97,7 @@ impl Services {
             broadcasts: Broadcasts::default(),
             side_files: SideFileCache::default(),
             masks: MaskCache::default(),
+            downloads: Downloads::new(move |job| dir.job_scratch(job)),
         }
     }
 
@@ -116,6 +119,7 @@ impl Services {
         self.block_lists.forget_ended(jobs);
         self.side_files.forget(jobs);
         self.masks.forget(jobs);
+        self.downloads.forget(jobs);
         self.programs.forget(jobs)
     }
 

@@ -514,14 +514,18 @@ fn of_lines(
     }
 }
 
-/// Returns the path, without the query if it is a URL.
+/// Returns the path, without the query if it is on the web. A key may contain `?` and `#`.
 fn name_of(file: &InputFile) -> &str {
     let path = file.path.as_str();
     match file.origin {
-        InputOrigin::Remote { .. } => path.split(['?', '#']).next().unwrap_or(path),
+        InputOrigin::Remote { .. } if is_on_web(file) => {
+            path.split(['?', '#']).next().unwrap_or(path)
+        }
         // The path of a single uploaded file is `vivat://NAME`, which lacks the file's suffix.
         InputOrigin::Dataset { .. } if path.matches('/').count() == 2 => &file.display,
-        InputOrigin::FileSystem { .. } | InputOrigin::Dataset { .. } => path,
+        InputOrigin::FileSystem { .. }
+        | InputOrigin::Dataset { .. }
+        | InputOrigin::Remote { .. } => path,
     }
 }
 

@@ -18,6 +18,7 @@ use object_store::client::{
     HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use parking_lot::Mutex;
+use reqwest::header::{ACCEPT_ENCODING, HeaderValue};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -25,6 +26,7 @@ use vivat_shared::details::StoreOutage;
 
 use super::error::RemoteError;
 use super::location::Location;
+use super::object::AcceptEncoding;
 use super::requests::Requests;
 use super::tries::{Call, Reply};
 
@@ -273,7 +275,11 @@ pub(super) struct GuardedClient {
 
 #[async_trait]
 impl HttpService for GuardedClient {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if let Some(AcceptEncoding(encoding)) = request.extensions_mut().remove() {
+            let encoding = HeaderValue::from_static(encoding);
+            request.headers_mut().insert(ACCEPT_ENCODING, encoding);
+        }
         let request = self.client.execute(request);
         if !self.is_for_store.load(Ordering::Relaxed) {
             return request.await;

@@ -22,11 +22,12 @@ use super::conditions::KnownConditions;
 use super::copy::Copier;
 use super::error::RemoteError;
 use super::location::{Location, Scheme};
+use super::page::Page;
 use super::profile::{self, MachineRole};
 use super::secret_store::SecretStore;
 use super::settings::{self, Variables};
 use super::throttle::Throttled;
-use super::web::{CONNECT_TIMEOUT, Connector, Page, READ_TIMEOUT, check_url};
+use super::web::{CONNECT_TIMEOUT, READ_TIMEOUT, check_url};
 use crate::secrets::Secret;
 
 /// Maximum number of cached clients. Each web URL needs its own; dropped ones are recreated on
@@ -46,7 +47,7 @@ pub struct Store {
     /// Set if all calls pass through a secret. The copier then comes from its current client.
     pub(super) secret: Option<Arc<SecretStore>>,
     pub(super) conditions: KnownConditions,
-    /// For the web: reads the page if the server does not send its size.
+    /// For the web: probes the file, and reads it whole.
     pub(super) page: Option<Page>,
 }
 
@@ -249,16 +250,14 @@ impl Clients {
                 Store::wrap(builder.with_container_name(bucket).build()?)
             }
             Scheme::Web => {
+                let page = Page::new(bucket, &self.networks, breaker)?;
                 let builder = HttpBuilder::new()
-                    .with_http_connector(Connector {
-                        networks: self.networks.clone(),
-                        breaker: breaker.clone(),
-                    })
+                    .with_http_connector(page.clone())
                     // A URL with `http://` is used as the user wrote it.
                     .with_config(ClientConfigKey::AllowHttp, "true")
                     .with_retry(no_retries());
                 Store {
-                    page: Some(Page::new(bucket, &self.networks, breaker)),
+                    page: Some(page),
                     ..Store::new(Arc::new(builder.with_url(bucket).build()?))
                 }
             }

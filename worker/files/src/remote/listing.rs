@@ -5,6 +5,7 @@
 //! that, a page that fails is requested again in smaller and smaller parts, until the bad name is
 //! alone and can be skipped.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::TryStreamExt;
@@ -38,7 +39,12 @@ impl Store {
             Some(pages) => around_odd_keys(pages, below, None, is_deep, most).await,
             None if is_deep => Ok((everything(self.objects.as_ref(), below, most).await?, 0)),
             None => {
-                let listed = soon(self.objects.list_with_delimiter(Some(below))).await?;
+                let mut listed = soon(self.objects.list_with_delimiter(Some(below))).await?;
+                // In Azure, Hadoop keeps an empty blob with the name of each folder.
+                let folders: BTreeSet<&Path> = listed.common_prefixes.iter().collect();
+                listed
+                    .objects
+                    .retain(|object| object.size > 0 || !folders.contains(&object.location));
                 Ok((listed.objects, 0))
             }
         }

@@ -7,13 +7,12 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use object_store::path::Path;
-use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStoreExt};
+use object_store::{Attribute, Attributes, GetOptions, GetRange, ObjectMeta, ObjectStoreExt};
 
 use super::clients::Store;
 use super::error::RemoteError;
 use super::location::Scheme;
-use super::tries::Call;
-use super::web::Page;
+use super::page::Page;
 
 /// How long a call may wait for its answer. Enough for a store under heavy load.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -25,9 +24,12 @@ const COMPLETION_TIME: Duration = Duration::from_mins(10);
 /// A connection that sends less counts as broken.
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 const JOINED_BYTES_PER_SECOND_MIN: u64 = 8 << 20;
-/// Version prefix for a page whose server sends no size. Such a page is read once to count its
-/// bytes, and later reads expect no size.
-const COUNTED: &str = "counted ";
+/// The MD5 of no bytes, which is the usual entity tag of an empty object.
+const EMPTY_TAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
+
+/// The `Accept-Encoding` of a request, as an extension. The library has no option for that header.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct AcceptEncoding(pub(super) &'static str);
 
 /// An object of a store, or the page at a URL.
 #[derive(Debug, Clone)]
@@ -86,74 +88,53 @@ impl RemoteObject {
         secret.is_some_and(|secret| secret.opens_only_below(&self.path))
     }
 
-    /// Returns the size and version, and whether the server supports range requests.
-    pub async fn look(&self) -> Result<(ObjectStat, bool), RemoteError> {
+    /// Returns the size and version. A web server must support ranges for that.
+    pub async fn look(&self) -> Result<ObjectStat, RemoteError> {
         match self.scheme {
-            Scheme::S3 | Scheme::Google | Scheme::Azure => {
-                let meta = soon(self.store.objects.head(&self.path)).await?;
-                Ok((ObjectStat::from(&meta), true))
-            }
-            Scheme::Web => self.look_at_web().await,
+            Scheme::S3 | Scheme::Google | Scheme::Azure => Ok(self.head().await?.0),
+            Scheme::Web => Ok(self.get(Some(0..1)).await?.0),
         }
     }
 
-    /// Like [`Self::look`], for a web page. A server may support neither ranges nor `HEAD`, and a
-    /// signed URL may allow only reading. So this requests the first byte, which is cheap and shows
-    /// whether ranges work.
-    async fn look_at_web(&self) -> Result<(ObjectStat, bool), RemoteError> {
-        let refused = match self.get(Some(0..1)).await {
-            Ok((found, _)) => return Ok((found, true)),
-            Err(RemoteError::Unsupported) => None,
-            Err(error) if Call::is_put_off() => return Err(error),
-            // An empty file has no first byte, which looks like a temporary error.
-            Err(RemoteError::Temporary { detail }) => Some(detail),
-            Err(error) => return Err(error),
+    /// Like [`Self::look`], for an input in a store. The marker of a folder counts as not found.
+    pub(crate) async fn look_at_input(&self) -> Result<ObjectStat, RemoteError> {
+        let (found, attributes) = self.head().await?;
+        if found.bytes == 0 && marks_folder(&attributes) {
+            return Err(RemoteError::NotFound);
+        }
+        if found.bytes > 0 || found.version == EMPTY_TAG {
+            return Ok(found);
+        }
+        // A gateway may answer `HEAD` with the length of its own empty body. No task reads an
+        // empty file, so nothing else would notice.
+        Ok(self.get(None).await?.0)
+    }
+
+    async fn head(&self) -> Result<(ObjectStat, Attributes), RemoteError> {
+        let options = GetOptions {
+            head: true,
+            ..self.options()
         };
-        let found = match soon(self.store.objects.head(&self.path)).await {
-            Ok(meta) => ObjectStat::from(&meta),
-            // The body is not read: dropping the answer ends the transfer.
-            Err(_no_head) => match self.get(None).await {
-                Ok((found, _)) => found,
-                // Perhaps only the size is missing.
-                Err(RemoteError::Temporary { .. }) => return Ok((self.count().await?, false)),
-                Err(error) => return Err(error),
-            },
+        let answer = soon(self.store.objects.get_opts(&self.path, options)).await?;
+        Ok((ObjectStat::from(&answer.meta), answer.attributes))
+    }
+
+    /// Returns options that ask for the bytes as they are stored.
+    fn options(&self) -> GetOptions {
+        let mut options = GetOptions::default();
+        let encoding = match self.scheme {
+            Scheme::S3 | Scheme::Azure => return options,
+            // Otherwise Google decompresses an object with `Content-Encoding: gzip`. Such an answer
+            // has no ranges, and neither the size nor the version that a listing shows.
+            Scheme::Google => "gzip",
+            Scheme::Web => "identity",
         };
-        match refused {
-            Some(detail) if found.bytes > 0 => Err(RemoteError::Temporary { detail }),
-            Some(_) | None => Ok((found, false)),
-        }
+        options.extensions.insert(AcceptEncoding(encoding));
+        options
     }
 
-    /// Reads a page to its end to learn its size.
-    async fn count(&self) -> Result<ObjectStat, RemoteError> {
-        let (version, mut pieces) = self.page()?.open().await?;
-        let mut bytes = 0;
-        while let Some(piece) = pieces.next().await {
-            bytes += piece?.len() as u64;
-        }
-        let version = format!("{COUNTED}{version}");
-        Ok(ObjectStat { bytes, version })
-    }
-
-    fn page(&self) -> Result<&Page, RemoteError> {
+    pub(super) fn page(&self) -> Result<&Page, RemoteError> {
         self.store.page.as_ref().ok_or(RemoteError::Unsupported)
-    }
-
-    /// Reads the whole object, like [`Self::get`], and also works if the size had to be counted.
-    pub async fn get_planned(
-        &self,
-        planned: &ObjectStat,
-    ) -> Result<(ObjectStat, Pieces), RemoteError> {
-        if !planned.version.starts_with(COUNTED) {
-            return self.get(None).await;
-        }
-        let (version, pieces) = self.page()?.open().await?;
-        let found = ObjectStat {
-            bytes: planned.bytes,
-            version: format!("{COUNTED}{version}"),
-        };
-        Ok((found, pieces))
     }
 
     /// Reads a range, or the whole object.
@@ -163,7 +144,7 @@ impl RemoteObject {
     ) -> Result<(ObjectStat, Pieces), RemoteError> {
         let options = GetOptions {
             range: range.map(GetRange::Bounded),
-            ..GetOptions::default()
+            ..self.options()
         };
         let answer = soon(self.store.objects.get_opts(&self.path, options)).await?;
         let found = ObjectStat::from(&answer.meta);
@@ -192,6 +173,14 @@ impl RemoteObject {
         }
         Ok((bytes, meta))
     }
+}
+
+/// Returns true for the attributes with which Hadoop, blobfuse and s3fs mark a folder.
+fn marks_folder(attributes: &Attributes) -> bool {
+    let flag = attributes.get(&Attribute::Metadata("hdi_isfolder".into()));
+    let kind = attributes.get(&Attribute::ContentType);
+    flag.is_some_and(|flag| flag.eq_ignore_ascii_case("true"))
+        || kind.is_some_and(|kind| kind.starts_with("application/x-directory"))
 }
 
 /// Waits for an answer, with a timeout.

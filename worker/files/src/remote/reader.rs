@@ -18,6 +18,7 @@ use vivat_shared::delta::IMMUTABLE;
 
 use super::ahead::ReadAhead;
 use super::error::RemoteError;
+use super::location::Scheme;
 use super::object::{ObjectStat, Pieces, RemoteObject};
 use super::tries::Tries;
 use super::waiting::Waiting;
@@ -214,7 +215,7 @@ async fn stream(
         // If the object is shorter now, requesting a range past its end looks like a temporary
         // error.
         if tries.was_served()
-            && let Ok((found, _)) = object.object.look().await
+            && let Ok(found) = object.object.look().await
             && let Err(Open::Changed(problem)) = object.checked(&found)
         {
             return Err(InputError::Problem(problem));
@@ -276,15 +277,22 @@ impl Versioned {
     /// server supports no ranges and all of the object is wanted, the whole object is read again
     /// and its beginning is skipped.
     async fn open(&self, range: Range<u64>, is_all: bool) -> Result<Pieces, Open> {
-        if range != (0..self.planned.bytes) || self.planned.version == IMMUTABLE {
+        // A web server may send a whole file in chunks, without the size that a range has.
+        let is_web = self.object.scheme == Scheme::Web;
+        if is_web || range != (0..self.planned.bytes) || self.planned.version == IMMUTABLE {
             let part = self.object.get(Some(range.clone())).await;
             match part {
                 Ok((found, pieces)) => return self.checked(&found).map(|()| pieces),
                 Err(RemoteError::Unsupported) if is_all => {}
+                Err(RemoteError::Unsupported) if is_web => {
+                    // A cache may answer ranges only while it has the file.
+                    let detail = "the server no longer answers requests for ranges".to_owned();
+                    return Err(Open::Remote(RemoteError::Temporary { detail }));
+                }
                 Err(error) => return Err(Open::Remote(error)),
             }
         }
-        let all = self.object.get_planned(&self.planned).await;
+        let all = self.object.get(None).await;
         let (found, pieces) = all.map_err(Open::Remote)?;
         self.checked(&found)?;
         Ok(skip(pieces, range.start))

@@ -8,6 +8,7 @@ use vivat_shared::networks::Networks;
 
 use super::breaker::Breakers;
 use super::clients::{Clients, Store};
+use super::downloads::Downloads;
 use super::error::RemoteError;
 use super::location::{Location, Scheme};
 use super::object::RemoteObject;
@@ -46,6 +47,7 @@ pub struct Stores {
     clients: Arc<Clients>,
     secrets: JobSecrets,
     fallback: Fallback,
+    pub(crate) downloads: Downloads,
 }
 
 impl Stores {
@@ -54,6 +56,7 @@ impl Stores {
         let clients = Clients::new(networks, secrets.are_callers(), Breakers::default());
         Self {
             clients: Arc::new(clients),
+            downloads: Downloads::default(),
             secrets: JobSecrets::default(),
             fallback: match own {
                 OwnCredentials::Share => Fallback::KeysOrRole,
@@ -73,6 +76,7 @@ impl Stores {
         let clients = Clients::new(Networks::default(), reads_profiles, Breakers::for_client());
         Self {
             clients: Arc::new(clients),
+            downloads: Downloads::default(),
             secrets,
             fallback,
         }
@@ -85,6 +89,12 @@ impl Stores {
             secrets,
             ..self.clone()
         }
+    }
+
+    /// Sets where the copies of web files are kept.
+    #[must_use]
+    pub fn with_downloads(self, downloads: Downloads) -> Self {
+        Self { downloads, ..self }
     }
 
     /// Returns stores in which the bucket of a location has this client.

@@ -9,20 +9,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use object_store::ClientOptions;
-use object_store::client::{HttpClient, HttpConnector};
 use reqwest::StatusCode;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::header::{ETAG, LAST_MODIFIED};
 use reqwest::redirect::{Attempt, Policy};
 use url::{Host, Url};
 use vivat_shared::networks::{Networks, meant};
 
-use super::breaker::{Breaker, GuardedClient};
 use super::clients::install_cryptography;
-use super::error::RemoteError;
-use super::object::{ANSWER_TIMEOUT, Pieces, STALL_TIMEOUT};
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a whole request. It is long so that slow transfers can finish. The reader detects
@@ -177,82 +170,10 @@ impl Resolve for Resolver {
     }
 }
 
-/// The page at a URL whose server does not send the size. It is read from beginning to end.
-#[derive(Debug, Clone)]
-pub(super) struct Page {
-    url: String,
-    networks: Networks,
-    breaker: Arc<Breaker>,
-}
-
-impl Page {
-    pub(super) fn new(url: &str, open: &Networks, breaker: Arc<Breaker>) -> Self {
-        Self {
-            url: url.to_owned(),
-            networks: open.clone(),
-            breaker,
-        }
-    }
-
-    /// Returns the page's version and its bytes.
-    pub(super) async fn open(&self) -> Result<(String, Pieces), RemoteError> {
-        let client = client(READ_TIMEOUT, &self.networks)
-            .map_err(|error| RemoteError::of_request(&error))?;
-        let status = |answer: &reqwest::Result<reqwest::Response>| {
-            answer.as_ref().ok().map(|answer| answer.status().as_u16())
-        };
-        let asked = self.breaker.send(client.get(&self.url).send(), status);
-        let answer = match tokio::time::timeout(ANSWER_TIMEOUT, asked).await {
-            Ok(answer) => answer?.map_err(|error| RemoteError::of_request(&error))?,
-            Err(_elapsed) => return Err(RemoteError::late()),
-        };
-        if !answer.status().is_success() {
-            return Err(RemoteError::from_status(answer.status().as_u16()));
-        }
-        let headers = [ETAG, LAST_MODIFIED].map(|name| answer.headers().get(name));
-        let version = headers.into_iter().flatten().next();
-        let version = version
-            .and_then(|value| value.to_str().ok())
-            .unwrap_or_default();
-        let version = version.trim_matches('"').to_owned();
-        let pieces = futures_util::stream::unfold(answer, |mut answer| async {
-            let piece = match tokio::time::timeout(STALL_TIMEOUT, answer.chunk()).await {
-                Ok(piece) => piece
-                    .map_err(|error| RemoteError::of_request(&error))
-                    .transpose()?,
-                Err(_elapsed) => Err(RemoteError::stalled()),
-            };
-            Some((piece, answer))
-        });
-        Ok((version, pieces.boxed()))
-    }
-}
-
-/// Makes the object-store library use the same client.
-#[derive(Debug)]
-pub(super) struct Connector {
-    pub(super) networks: Networks,
-    pub(super) breaker: Arc<Breaker>,
-}
-
-impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        let made = client(READ_TIMEOUT, &self.networks);
-        let made = made.map_err(|error| object_store::Error::Generic {
-            store: "web",
-            source: Box::new(error),
-        })?;
-        Ok(HttpClient::new(GuardedClient {
-            client: HttpClient::new(made),
-            breaker: self.breaker.clone(),
-            is_for_store: Arc::new(true.into()),
-        }))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::remote::RemoteError;
 
     #[test]
     fn addresses_that_tell_credentials_are_closed_however_they_are_written() {

@@ -27,8 +27,8 @@ use crate::datasets::PlannedFile;
 use crate::output::objects;
 use crate::pattern::{Pattern, above_glob};
 use crate::remote::{
-    Announced, Location, ObjectStat, ReadAhead, RemoteError, RemoteFile, RemoteObject, Scheme,
-    Stores, Waiting, retry_for, shown,
+    Announced, Found, Location, ObjectStat, ReadAhead, RemoteError, RemoteFile, RemoteObject,
+    Scheme, Stores, Waiting, retry_for, shown,
 };
 use crate::results::{MANIFEST, PENDING, SUCCESS, folders_of};
 
@@ -65,6 +65,10 @@ impl RemoteOpener<'_> {
 impl InputOpener for RemoteOpener<'_> {
     fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
         let (object, planned) = self.locate(file)?;
+        let downloads = &self.stores.downloads;
+        if let Some(copy) = downloads.open(&object, &planned, file.sample, &self.waiting) {
+            return Ok(Box::new(copy));
+        }
         let reader = RemoteFile::new(object, planned, self.waiting.clone());
         Ok(Box::new(match &self.ahead {
             Some(ahead) => reader.with_read_ahead(ahead.clone(), &file.path),
@@ -209,6 +213,7 @@ impl<'l> Listing<'l> {
         let is_glob = self.location.scheme != Scheme::Web && key.contains(GLOB_CHARACTERS);
         if self.location.scheme == Scheme::Web || !(key.is_empty() || key.ends_with('/')) {
             match self.one().await {
+                Ok(found) if self.is_folder(&found).await? => return self.below().await,
                 Ok(found) => return Ok(Vec::from_iter((!self.skips(&found)).then_some(found))),
                 Err(RemoteError::NotFound) if is_glob => {}
                 // The URL may name a folder, without the `/` at its end.
@@ -235,6 +240,26 @@ impl<'l> Listing<'l> {
         }
     }
 
+    /// Returns true for an empty object that has others below its name. Not all tools mark the
+    /// objects that they keep for folders.
+    async fn is_folder(&self, found: &PlannedFile) -> Result<bool, FailureCause> {
+        let key = &self.location.key;
+        let may_be_folder = match self.location.scheme {
+            Scheme::Google | Scheme::Azure => true,
+            // Such objects are rare there, so a name like `a.csv` is worth no request.
+            Scheme::S3 => !key.rsplit('/').next().unwrap_or_default().contains('.'),
+            Scheme::Web => false,
+        };
+        if found.file.bytes > 0 || !may_be_folder {
+            return Ok(false);
+        }
+        match self.has_objects(key).await {
+            // The credentials may allow reading objects but not listing them.
+            Err(RemoteError::Denied { .. } | RemoteError::NotFound) => Ok(false),
+            listed => listed.map_err(|error| error.of_input(&self.display)),
+        }
+    }
+
     fn skips(&self, planned: &PlannedFile) -> bool {
         self.own.skips(self.pattern, planned.file.path.as_ref())
     }
@@ -246,18 +271,23 @@ impl<'l> Listing<'l> {
 
     async fn one(&self) -> Result<PlannedFile, RemoteError> {
         let object = self.stores.object(&self.location)?;
-        let (found, ranges) = retry_for(|| object.look()).await?;
+        let found = if object.scheme == Scheme::Web {
+            // The answers of web servers would make the future of every listing large.
+            retry_for(|| Box::pin(self.stores.downloads.find(&object))).await?
+        } else {
+            Found::from_stat(retry_for(|| object.look_at_input()).await?)
+        };
         Ok(PlannedFile {
-            is_whole: !ranges,
+            is_whole: !found.has_ranges,
             ..PlannedFile::from_file(InputFile {
                 header: Vec::new(),
                 path: self.pattern.path.clone(),
                 display: self.display.clone(),
-                bytes: found.bytes,
+                bytes: found.stat.bytes,
                 origin: InputOrigin::Remote {
-                    version: found.version,
+                    version: found.stat.version,
                 },
-                sample: None,
+                sample: found.crc32c,
             })
         })
     }

@@ -227,7 +227,7 @@ async fn what_a_server_refuses_is_told_by_its_kind_without_the_query() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn page_without_a_size_is_read_whole() {
+async fn page_without_a_size_is_read_from_the_copy_of_its_plan() {
     let bench = Bench::new().await;
     let habits = Habits {
         no_size: true,
@@ -242,13 +242,9 @@ async fn page_without_a_size_is_read_whole() {
     let spec = bench.spec(&[&url]);
     let (chunks, _) = bench.plan(2, &spec).await.unwrap();
     server.habits.changed.store(true, Ordering::Relaxed);
-    for outcome in bench.map(2, &spec, &chunks).await {
-        let found = cause(&outcome);
-        assert!(
-            matches!(found, FailureCause::InputChanged { .. }),
-            "{found}"
-        );
-    }
+    server.habits.cuts.store(u32::MAX, Ordering::Relaxed);
+    let outcomes = bench.map(2, &spec, &chunks).await;
+    assert_eq!(sum(&outcomes, counters::MAP_INPUT_BYTES), bytes);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -19,6 +19,7 @@ use vivat_shared::shown::{shown, thousands};
 use super::cut_off::{self, End, TAIL_BYTES, checksum};
 use super::ledger::{Chain, Ledger, LoadedFile, Marks, OVERWRITE, Source};
 use super::places::{Reload, plain_url, real_place, source_key, text};
+use crate::remote::is_same_version;
 
 /// How much of its local inputs a plan reads for their checksums. That takes a few seconds.
 const CHECKSUM_BYTES_MAX: u64 = 4 << 30;
@@ -117,7 +118,7 @@ impl LoadedFiles {
             // An empty file waits for a later load, because its writer may only have begun.
             return Ok(!whole.is_empty());
         };
-        if (before.bytes, &before.version) == (now.bytes, &now.version) {
+        if before.bytes == now.bytes && is_same_version(&before.version, &now.version) {
             self.counts.loaded += 1;
             return Ok(false);
         }

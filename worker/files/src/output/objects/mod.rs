@@ -199,11 +199,7 @@ impl Objects {
         let is_bucket = self.prefix.path.as_ref().is_empty();
         if result.is_none()
             && !is_bucket
-            && self
-                .prefix
-                .look()
-                .await
-                .is_ok_and(|(found, _)| found.bytes > 0)
+            && self.prefix.look().await.is_ok_and(|found| found.bytes > 0)
         {
             contents.obstacle = Some("it is an object, and this result is a folder".to_owned());
         }

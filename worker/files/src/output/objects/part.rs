@@ -88,7 +88,7 @@ impl ObjectPart {
                 Ok(put) => Ok(put.e_tag),
                 // An earlier try may have succeeded although its answer was lost.
                 Err(RemoteError::NotFound) => match object.look().await {
-                    Ok((found, _)) if found.bytes == bytes => Ok(None),
+                    Ok(found) if found.bytes == bytes => Ok(None),
                     Ok(_) | Err(_) => Err(RemoteError::NotFound),
                 },
                 Err(error) => Err(error),

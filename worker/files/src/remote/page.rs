@@ -1,0 +1,227 @@
+//! Asks a web server for a file, and tells whether several of its answers can be combined.
+//!
+//! No `HEAD` is sent. Servers that make their answers on demand reply to it with any length, and a
+//! signed URL may allow only `GET`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use object_store::ClientOptions;
+use object_store::client::{HttpClient, HttpConnector};
+use reqwest::header::{
+    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, DATE, ETAG, HeaderName,
+    LAST_MODIFIED, RANGE,
+};
+use reqwest::{RequestBuilder, Response, StatusCode};
+use vivat_shared::networks::Networks;
+
+use super::breaker::{Breaker, GuardedClient};
+use super::error::RemoteError;
+use super::object::{ANSWER_TIMEOUT, ObjectStat, STALL_TIMEOUT};
+use super::web::{READ_TIMEOUT, client};
+
+/// Version prefix for a page whose server sends no size. Ledgers and records contain it.
+pub(super) const COUNTED: &str = "counted ";
+/// Encodings that readers do not recognize, with the suffix of a file that is meant to have one.
+const UNKNOWN_ENCODINGS: [(&str, &str); 3] =
+    [("br", ".br"), ("deflate", ".zz"), ("compress", ".Z")];
+const MONTHS: [&str; 12] = [
+    "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
+];
+
+/// The file at a URL of the web.
+#[derive(Debug, Clone)]
+pub(super) struct Page {
+    pub(super) url: String,
+    client: reqwest::Client,
+    breaker: Arc<Breaker>,
+}
+
+/// How a server has answered a request for the first byte.
+pub(super) enum Probe {
+    /// With that byte, the size, and a version that will show any change.
+    Versioned(ObjectStat),
+    /// With a range that cannot be combined with others.
+    Unversioned,
+    /// With the whole file.
+    Whole(Box<Body>),
+    /// With an error that may be about the range. An empty file has no first byte.
+    Refused,
+}
+
+/// An answer with a whole file, before it is read.
+pub(super) struct Body(Response);
+
+impl Page {
+    pub(super) fn new(
+        url: &str,
+        open: &Networks,
+        breaker: Arc<Breaker>,
+    ) -> Result<Self, RemoteError> {
+        Ok(Self {
+            url: url.to_owned(),
+            client: client(READ_TIMEOUT, open).map_err(|error| RemoteError::of_request(&error))?,
+            breaker,
+        })
+    }
+
+    /// Requests the first byte.
+    pub(super) async fn probe(&self) -> Result<Probe, RemoteError> {
+        let request = self.client.get(&self.url).header(RANGE, "bytes=0-0");
+        let answer = self.send(request).await?;
+        // Some servers send a range with the status 200.
+        if answer.status().is_success() && is_partial(&answer) {
+            return Ok(versioned_stat(&answer).map_or(Probe::Unversioned, Probe::Versioned));
+        }
+        match answer.status().as_u16() {
+            400 | 406 | 416 | 501 => Ok(Probe::Refused),
+            _ => Ok(Probe::Whole(Box::new(Body::new(answer)?))),
+        }
+    }
+
+    /// Requests the whole file.
+    pub(super) async fn open(&self) -> Result<Body, RemoteError> {
+        Body::new(self.send(self.client.get(&self.url)).await?)
+    }
+
+    async fn send(&self, request: RequestBuilder) -> Result<Response, RemoteError> {
+        let status = |answer: &reqwest::Result<Response>| {
+            answer.as_ref().ok().map(|answer| answer.status().as_u16())
+        };
+        let request = request.header(ACCEPT_ENCODING, "identity").send();
+        match tokio::time::timeout(ANSWER_TIMEOUT, self.breaker.send(request, status)).await {
+            Ok(answer) => answer?.map_err(|error| RemoteError::of_request(&error)),
+            Err(_elapsed) => Err(RemoteError::late()),
+        }
+    }
+}
+
+/// Makes the object-store library, which reads the ranges, use the same client.
+impl HttpConnector for Page {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(GuardedClient {
+            client: HttpClient::new(self.client.clone()),
+            breaker: self.breaker.clone(),
+            is_for_store: Arc::new(true.into()),
+        }))
+    }
+}
+
+impl Body {
+    fn new(answer: Response) -> Result<Self, RemoteError> {
+        if !answer.status().is_success() {
+            return Err(RemoteError::from_status(answer.status().as_u16()));
+        }
+        if is_partial(&answer) && !has_all_bytes(&answer) {
+            let detail = "the server sends only a part of it, although all was requested";
+            return Err(RemoteError::Refused {
+                detail: detail.to_owned(),
+            });
+        }
+
+        let encodings = header(&answer, &CONTENT_ENCODING).unwrap_or_default();
+        for (name, suffix) in UNKNOWN_ENCODINGS {
+            let is_used = encodings
+                .split(',')
+                .any(|encoding| encoding.trim().eq_ignore_ascii_case(name));
+            if is_used && !answer.url().path().ends_with(suffix) {
+                let detail = format!(
+                    "the server sends it with `Content-Encoding: {name}`, which Vivat cannot \
+                     decompress: pipe it in from `curl --compressed`"
+                );
+                return Err(RemoteError::Refused { detail });
+            }
+        }
+        Ok(Self(answer))
+    }
+
+    /// Returns the version that the server claims, in the form that earlier releases have stored.
+    pub(super) fn version(&self) -> String {
+        let answer = &self.0;
+        if answer.headers().contains_key(CONTENT_LENGTH) {
+            return version(answer);
+        }
+        let version = header(answer, &ETAG).or_else(|| header(answer, &LAST_MODIFIED));
+        // An empty version tells `--reuse` that it cannot know whether the file has changed.
+        version.map_or_else(String::new, |version| {
+            format!("{COUNTED}{}", version.trim_matches('"'))
+        })
+    }
+
+    /// Returns the next piece. A body that ends before its length or its last chunk is an error.
+    pub(super) async fn next_piece(&mut self) -> Result<Option<Bytes>, RemoteError> {
+        match tokio::time::timeout(STALL_TIMEOUT, self.0.chunk()).await {
+            Ok(piece) => piece.map_err(|error| RemoteError::of_request(&error)),
+            Err(_elapsed) => Err(RemoteError::stalled()),
+        }
+    }
+}
+
+/// Returns true if two versions agree. Release 0.5.0 stored a bare prefix for no version.
+pub(crate) fn is_same_version(stored: &str, found: &str) -> bool {
+    stored == found || stored == COUNTED && found.is_empty()
+}
+
+fn header<'a>(answer: &'a Response, name: &HeaderName) -> Option<&'a str> {
+    answer.headers().get(name)?.to_str().ok()
+}
+
+/// Returns a range of bytes like `0-9/100`. APIs use the same header to count their items.
+fn byte_range(answer: &Response) -> Option<&str> {
+    header(answer, &CONTENT_RANGE)?.strip_prefix("bytes ")
+}
+
+fn is_partial(answer: &Response) -> bool {
+    answer.status() == StatusCode::PARTIAL_CONTENT || byte_range(answer).is_some()
+}
+
+fn has_all_bytes(answer: &Response) -> bool {
+    let ends = byte_range(answer).and_then(|range| range.strip_prefix("0-")?.split_once('/'));
+    ends.is_some_and(|(last, size)| {
+        size.parse::<u64>()
+            .is_ok_and(|size| size.checked_sub(1) == last.parse().ok())
+    })
+}
+
+/// Returns the size and version from the answer to a probe, if other ranges can be checked by them.
+fn versioned_stat(answer: &Response) -> Option<ObjectStat> {
+    let bytes = byte_range(answer)?.strip_prefix("0-0/")?.parse().ok()?;
+    // A server that compresses on demand may do so before or after it cuts the range.
+    let is_encoded = header(answer, &CONTENT_ENCODING).is_some_and(|name| name != "identity");
+    if is_encoded || header(answer, &CONTENT_LENGTH)? != "1" {
+        return None;
+    }
+
+    let modified = match header(answer, &LAST_MODIFIED) {
+        // The library refuses an answer with a time in another form.
+        Some(time) => Some(rfc3339(time)?),
+        None => None,
+    };
+    // A file may change again in the second of its time. A weak tag allows other bytes.
+    let now = header(answer, &DATE).and_then(rfc3339);
+    let is_settled = modified.zip(now).is_some_and(|(time, now)| time < now);
+    let has_strong_tag = header(answer, &ETAG).is_some_and(|tag| !tag.starts_with("W/"));
+    let version = version(answer);
+    ((has_strong_tag || is_settled) && !version.is_empty()).then_some(ObjectStat { bytes, version })
+}
+
+/// Returns what [`ObjectStat::version`] is for the same answer.
+fn version(answer: &Response) -> String {
+    if let Some(tag) = header(answer, &ETAG) {
+        return tag.trim_matches('"').to_owned();
+    }
+    header(answer, &LAST_MODIFIED)
+        .and_then(rfc3339)
+        .filter(|time| !time.starts_with("1970-01-01T00:00:00"))
+        .unwrap_or_default()
+}
+
+/// Converts `Thu, 01 Jan 2026 08:00:00 GMT` to `2026-01-01T08:00:00+00:00`, which sorts by time.
+fn rfc3339(http_date: &str) -> Option<String> {
+    let words: Vec<&str> = http_date.split(' ').collect();
+    let [_, day, month, year, time, "GMT" | "+0000" | "-0000"] = words[..] else {
+        return None;
+    };
+    let month = MONTHS.iter().position(|name| *name == month)? + 1;
+    Some(format!("{year}-{month:02}-{day:0>2}T{time}+00:00"))
+}

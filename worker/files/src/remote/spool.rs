@@ -1,0 +1,136 @@
+//! Keeps the bodies of answers on the disk.
+//!
+//! A spool file has no name, so nothing is left of it after a crash. It holds many bodies, one
+//! after the other, so that a job with thousands of URLs needs only a few descriptors.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::error::RemoteError;
+use super::object::ObjectStat;
+use super::page::Body;
+
+/// One body may take this much of the free space. An endless one must not fill the disk.
+const FREE_SPACE_PERCENT_MAX: u64 = 90;
+
+/// The spool files of one job.
+#[derive(Debug)]
+pub(super) struct Spool {
+    directory: PathBuf,
+    /// The files that no download is writing to.
+    idle: Mutex<Vec<SpoolFile>>,
+}
+
+#[derive(Debug)]
+struct SpoolFile {
+    file: Arc<File>,
+    /// Where its last complete body ends.
+    end: u64,
+}
+
+/// The complete body of one answer.
+#[derive(Debug, Clone)]
+pub(super) struct Download {
+    file: Arc<File>,
+    start: u64,
+    pub(super) stat: ObjectStat,
+    pub(super) crc32c: u32,
+}
+
+impl Spool {
+    pub(super) fn new(directory: PathBuf) -> Self {
+        Self {
+            directory,
+            idle: Mutex::default(),
+        }
+    }
+
+    /// Reads a body to its end. It writes on the calling thread, which must be allowed to block.
+    pub(super) async fn keep(&self, mut body: Body) -> Result<Download, RemoteError> {
+        let idle = self.idle.lock().pop();
+        let mut spool = idle
+            .map_or_else(|| SpoolFile::new(&self.directory), Ok)
+            .map_err(|error| disk_error(&error))?;
+        let bytes_max = rustix::fs::fstatvfs(&*spool.file)
+            .ok()
+            // Some file systems do not tell their size.
+            .filter(|disk| disk.f_blocks > 0)
+            .map_or(u64::MAX, |disk| {
+                disk.f_bavail.saturating_mul(disk.f_frsize) / 100 * FREE_SPACE_PERCENT_MAX
+            });
+
+        let (mut bytes, mut crc32c) = (0, 0);
+        while let Some(piece) = body.next_piece().await? {
+            let offset = spool.end + bytes;
+            bytes += piece.len() as u64;
+            if bytes > bytes_max {
+                return Err(disk_error(&io::ErrorKind::StorageFull.into()));
+            }
+            spool
+                .file
+                .write_all_at(&piece, offset)
+                .map_err(|error| disk_error(&error))?;
+            crc32c = crc32c::crc32c_append(crc32c, &piece);
+        }
+
+        let version = body.version();
+        let download = Download {
+            file: spool.file.clone(),
+            start: spool.end,
+            stat: ObjectStat { bytes, version },
+            crc32c,
+        };
+        spool.end += bytes;
+        self.idle.lock().push(spool);
+        Ok(download)
+    }
+}
+
+impl SpoolFile {
+    fn new(directory: &Path) -> io::Result<Self> {
+        let path = directory.join(format!("vivat-download-{:016x}", rand::random::<u64>()));
+        let file = File::options()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path)?;
+        fs::remove_file(&path)?;
+        Ok(Self {
+            file: Arc::new(file),
+            end: 0,
+        })
+    }
+}
+
+impl Drop for SpoolFile {
+    /// Frees the space of an unfinished body. Earlier bodies keep the file open.
+    fn drop(&mut self) {
+        let _freed_with_the_job = self.file.set_len(self.end);
+    }
+}
+
+impl Download {
+    /// Fills the buffer, unless the body ends first. Returns the number of bytes.
+    pub(super) fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let offset = offset.min(self.stat.bytes);
+        let left = usize::try_from(self.stat.bytes - offset).unwrap_or(usize::MAX);
+        let count = left.min(buffer.len());
+        self.file
+            .read_exact_at(&mut buffer[..count], self.start + offset)?;
+        Ok(count)
+    }
+}
+
+pub(super) fn disk_error(error: &io::Error) -> RemoteError {
+    let detail = format!(
+        "its server has no ranges or no stable version, and a copy cannot be kept in the worker's \
+         directory, or in TMPDIR without a cluster: {error}"
+    );
+    RemoteError::Refused { detail }
+}
