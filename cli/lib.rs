@@ -224,6 +224,9 @@ fn run(invocation: Invocation) -> ExitCode {
         Ok(app) => app,
         Err(failure) => return report(&failure, json, false),
     };
+    if !matches!(cli.command, args::Command::Worker(_)) {
+        app.show_store_remarks();
+    }
     let result = process::logging::start(&cli.command, app.verbose, app.paint_err).and_then(|()| {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()

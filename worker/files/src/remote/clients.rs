@@ -1,19 +1,15 @@
 //! Creates and caches the clients of stores, one for each bucket and secret.
 
 use std::collections::HashMap;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::azure::MicrosoftAzureBuilder;
+use object_store::ObjectStore;
 use object_store::client::ClientConfigKey;
-use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::http::HttpBuilder;
 use object_store::list::PaginatedListStore;
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
-use object_store::{ObjectStore, RetryConfig};
 use parking_lot::Mutex;
 use vivat_shared::networks::Networks;
 
@@ -23,11 +19,10 @@ use super::copy::Copier;
 use super::error::RemoteError;
 use super::location::{Location, Scheme};
 use super::page::Page;
-use super::profile::{self, MachineRole};
 use super::secret_store::SecretStore;
-use super::settings::{self, Variables};
+use super::settings::{Client, Settings, Source, no_retries};
 use super::throttle::Throttled;
-use super::web::{CONNECT_TIMEOUT, READ_TIMEOUT, check_url};
+use super::web::check_url;
 use crate::secrets::Secret;
 
 /// Maximum number of cached clients. Each web URL needs its own; dropped ones are recreated on
@@ -171,9 +166,12 @@ impl Clients {
         // Endpoints of object stores are not checked: the worker's owner sets them.
         check_url(&location.bucket, &self.networks).map_err(|closed| RemoteError::from(&closed))?;
         install_cryptography();
-        let store = match secret {
-            Some(secret) => self.make_for_secret(location, secret)?,
-            None => self.make(location, None, self.breakers.get(location, None))?,
+        let breaker = self
+            .breakers
+            .get(location, secret.map(|secret| secret.name.as_str()));
+        let store = match (location.scheme, secret) {
+            (Scheme::Web, _) => self.make_for_web(&location.bucket, breaker)?,
+            (_, secret) => self.make(location, secret.map(Arc::as_ref), breaker)?,
         };
 
         let (mut cache, used) = (self.cache.lock(), Instant::now());
@@ -199,94 +197,55 @@ impl Clients {
         (cached.secret.as_ref() == secret).then(|| cached.store.clone())
     }
 
-    fn make_for_secret(&self, location: &Location, secret: &Secret) -> Result<Store, RemoteError> {
-        let refused = |problem: String| RemoteError::Refused {
-            detail: format!("cannot use the secret `{}`: {problem}", secret.name),
-        };
-        let variables = settings::from_secret(location.scheme, &secret.env).map_err(refused)?;
-        let breaker = self.breakers.get(location, Some(&secret.name));
-        let store = self.make(location, Some(&variables), breaker);
-        store.map_err(|error| {
-            if error == RemoteError::no_certificates() {
-                return error;
-            }
-            let names: Vec<&str> = variables.keys().map(String::as_str).collect();
-            refused(format!(
-                "a value has the wrong form: check {}",
-                names.join(", ")
-            ))
-        })
-    }
-
     /// Makes a client from the variables of a secret alone, or else from the environment.
     fn make(
         &self,
         location: &Location,
-        secret: Option<&Variables>,
+        secret: Option<&Secret>,
         breaker: Arc<Breaker>,
     ) -> Result<Store, RemoteError> {
-        let bucket = &location.bucket;
-        let connector = Throttled::new(secret.is_some(), breaker.clone());
-        Ok(match location.scheme {
-            Scheme::S3 => make_s3(self.s3_builder(secret)?, bucket, &connector)?,
-            Scheme::Google => {
-                let builder = match secret {
-                    Some(_) => GoogleCloudStorageBuilder::new(),
-                    None => GoogleCloudStorageBuilder::from_env(),
-                };
-                let builder = configure(builder, secret, GoogleCloudStorageBuilder::with_config)
-                    .with_http_connector(connector)
-                    .with_retry(no_retries());
-                Store::with_pages(builder.with_bucket_name(bucket).build()?)
-            }
-            Scheme::Azure => {
-                let builder = match secret {
-                    Some(_) => MicrosoftAzureBuilder::new(),
-                    None => MicrosoftAzureBuilder::from_env(),
-                };
-                let builder = configure(builder, secret, MicrosoftAzureBuilder::with_config)
-                    .with_http_connector(connector)
-                    .with_retry(no_retries());
-                Store::wrap(builder.with_container_name(bucket).build()?)
-            }
-            Scheme::Web => {
-                let page = Page::new(bucket, &self.networks, breaker)?;
-                let builder = HttpBuilder::new()
-                    .with_http_connector(page.clone())
-                    // A URL with `http://` is used as the user wrote it.
-                    .with_config(ClientConfigKey::AllowHttp, "true")
-                    .with_retry(no_retries());
+        let settings = Arc::new(match secret {
+            Some(secret) => Settings::from_secret(location.scheme, secret)?.check(false)?,
+            None => Settings::from_environment(location.scheme).check(self.reads_profiles)?,
+        });
+        for remark in settings.remarks() {
+            remark.tell_once();
+        }
+
+        let connector = Throttled::new(settings.clone(), breaker);
+        Ok(match settings.build(&location.bucket, &connector)? {
+            Client::S3(store) => {
+                // Without credentials, signing a copy would ask for the machine's role.
+                let is_signed = settings.source != Source::Unsigned;
+                let copier = connector
+                    .client()
+                    .filter(|_| is_signed)
+                    .map(|client| Copier {
+                        store: store.clone(),
+                        client,
+                        bucket: location.bucket.clone(),
+                    });
                 Store {
-                    page: Some(page),
-                    ..Store::new(Arc::new(builder.with_url(bucket).build()?))
+                    copier: copier.map(Arc::new),
+                    ..Store::with_pages(store)
                 }
             }
+            Client::Google(store) => Store::with_pages(store),
+            Client::Azure(store) => Store::wrap(store),
         })
     }
 
-    fn s3_builder(&self, secret: Option<&Variables>) -> Result<AmazonS3Builder, RemoteError> {
-        if secret.is_some() {
-            return Ok(configure(
-                AmazonS3Builder::new(),
-                secret,
-                AmazonS3Builder::with_config,
-            ));
-        }
-        let profile = if self.reads_profiles {
-            profile::in_use()?
-        } else {
-            None
-        };
-        let builder = configure(
-            AmazonS3Builder::from_env(),
-            profile,
-            AmazonS3Builder::with_config,
-        );
-        check_endpoint(&builder)?;
-        if profile.is_none() && MachineRole::is_next() {
-            return Ok(builder.with_credentials(Arc::new(MachineRole::new()?)));
-        }
-        Ok(builder)
+    fn make_for_web(&self, url: &str, breaker: Arc<Breaker>) -> Result<Store, RemoteError> {
+        let page = Page::new(url, &self.networks, breaker)?;
+        let builder = HttpBuilder::new()
+            .with_http_connector(page.clone())
+            // A URL with `http://` is used as the user wrote it.
+            .with_config(ClientConfigKey::AllowHttp, "true")
+            .with_retry(no_retries());
+        Ok(Store {
+            page: Some(page),
+            ..Store::new(Arc::new(builder.with_url(url).build()?))
+        })
     }
 }
 
@@ -295,81 +254,13 @@ pub(super) fn install_cryptography() {
     let _taken = rustls::crypto::ring::default_provider().install_default();
 }
 
-fn make_s3(
-    builder: AmazonS3Builder,
-    bucket: &str,
-    connector: &Throttled,
-) -> Result<Store, RemoteError> {
-    // Without credentials, signing a copy would ask for the machine's role.
-    let is_signed = builder
-        .get_config_value(&AmazonS3ConfigKey::SkipSignature)
-        .is_none_or(|skips| skips == "false");
-    let store = builder
-        .with_http_connector(connector.clone())
-        .with_retry(no_retries())
-        .with_bucket_name(bucket)
-        .build()?;
-    let copier = connector
-        .client()
-        .filter(|_| is_signed)
-        .map(|client| Copier {
-            store: store.clone(),
-            client,
-            bucket: bucket.to_owned(),
-        });
-    Ok(Store {
-        copier: copier.map(Arc::new),
-        ..Store::with_pages(store)
-    })
-}
-
-/// Gives variables and our timeouts to the builder of any store.
-fn configure<B, K: FromStr>(
-    builder: B,
-    variables: Option<&Variables>,
-    set: impl Fn(B, K, String) -> B,
-) -> B {
-    let timeouts = [
-        ("timeout", READ_TIMEOUT),
-        ("connect_timeout", CONNECT_TIMEOUT),
-    ]
-    .map(|(name, time)| (name.to_owned(), format!("{}s", time.as_secs())));
-    variables
-        .into_iter()
-        .flatten()
-        .map(|(name, value)| (name.to_ascii_lowercase(), value.clone()))
-        .chain(timeouts)
-        .filter_map(|(name, value)| Some((name.parse().ok()?, value)))
-        .fold(builder, |builder, (key, value)| set(builder, key, value))
-}
-
-pub(super) fn no_retries() -> RetryConfig {
-    RetryConfig {
-        max_retries: 0,
-        ..RetryConfig::default()
-    }
-}
-
-/// Returns an error for the most common mistake with a private S3 endpoint.
-fn check_endpoint(builder: &AmazonS3Builder) -> Result<(), RemoteError> {
-    let value = |key: AmazonS3ConfigKey| builder.get_config_value(&key).unwrap_or_default();
-    let allowed = AmazonS3ConfigKey::from_str("aws_allow_http").map(value);
-    let endpoint = value(AmazonS3ConfigKey::Endpoint);
-    if endpoint.starts_with("http://") && allowed.is_ok_and(|allowed| allowed != "true") {
-        return Err(RemoteError::Refused {
-            detail: "the worker's AWS_ENDPOINT is http://, which needs AWS_ALLOW_HTTP=true"
-                .to_owned(),
-        });
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
+    use std::str::FromStr;
+
+    use object_store::aws::AmazonS3ConfigKey;
     use object_store::azure::AzureConfigKey;
     use object_store::gcp::GoogleConfigKey;
-
-    use super::*;
 
     fn is_read(variable: &str) -> bool {
         let key = variable.to_ascii_lowercase();

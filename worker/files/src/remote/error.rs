@@ -7,6 +7,7 @@ use object_store::client::{HttpError, HttpErrorKind};
 use vivat_engine::InputError;
 use vivat_shared::cause::FailureCause;
 
+use super::tls;
 use super::web::Closed;
 use crate::secrets::SecretError;
 
@@ -57,6 +58,10 @@ impl From<object_store::Error> for RemoteError {
         let words = |what: &str| format!("{what}{}", Answer::from_error(&error));
         match &error {
             Of::NotFound { .. } => Self::NotFound,
+            _ if let Some(own) = told_by::<Self>(&error) => own.clone(),
+            _ if let Some(detail) = Answer::from_error(&error).key_problem() => {
+                Self::Denied { detail }
+            }
             Of::PermissionDenied { .. } => Self::Denied {
                 detail: words("permission denied by the server"),
             },
@@ -77,8 +82,11 @@ impl From<object_store::Error> for RemoteError {
             Of::UnknownConfigurationKey { .. } => Self::Refused {
                 detail: "the worker's settings for this store cannot be used".to_owned(),
             },
-            _ if let Some(own) = told_by::<Self>(&error) => own.clone(),
             _ if told_by(&error).is_some_and(lacks_certificates) => Self::no_certificates(),
+            _ if let Some(explained) = tls::explain(&error) => explained,
+            _ if error.to_string().contains("'az account get-access-token'") => Self::Temporary {
+                detail: "`az` gave no token for AZURE_USE_AZURE_CLI: run `az login`".to_owned(),
+            },
             _ => match (told_by::<Closed>(&error), transport(&error)) {
                 (Some(closed), _) => closed.into(),
                 (None, Some(what)) => Self::Temporary {
@@ -125,6 +133,7 @@ impl RemoteError {
         let detail = match told_by::<Closed>(error) {
             Some(closed) => return closed.into(),
             None if lacks_certificates(error) => return Self::no_certificates(),
+            None if let Some(explained) = tls::explain(error) => return explained,
             None if error.is_connect() => "cannot connect to the server",
             None => "the connection to the server broke",
         };
@@ -140,11 +149,7 @@ impl RemoteError {
 
     /// Does the same for a store, whose answer may have a code in its body.
     pub(super) fn from_answer(status: u16, body: &str) -> Self {
-        let answer = Answer {
-            status: Some(status),
-            ..Answer::from_text(body)
-        };
-        answer.error()
+        Answer::new(status, body).error()
     }
 
     /// Temporary, because another worker may have them.
@@ -197,12 +202,36 @@ fn told_by<'e, E: Error + 'static>(error: &'e (dyn Error + 'static)) -> Option<&
 /// from it, the status and the store's error code, and nothing else, because the rest may quote a
 /// signed request.
 #[derive(Debug, PartialEq, Eq)]
-struct Answer {
+pub(super) struct Answer {
     status: Option<u16>,
     code: Option<String>,
 }
 
 impl Answer {
+    pub(super) fn new(status: u16, body: &str) -> Self {
+        Self {
+            status: Some(status),
+            ..Self::from_text(body)
+        }
+    }
+
+    /// Describes the answer if the credentials are invalid, and do not just lack a right.
+    pub(super) fn key_problem(&self) -> Option<String> {
+        let problem = match self.code.as_deref()? {
+            "ExpiredToken" | "TokenRefreshRequired" => "the credentials have expired",
+            "InvalidAccessKeyId" => "the access key is unknown, or lacks its session token",
+            "SignatureDoesNotMatch" => "the secret key is wrong",
+            "InvalidToken" | "InvalidTokenId" => "the session token is wrong, or has expired",
+            "RequestTimeTooSkewed" => "this machine's clock differs too much from the server's",
+            "AuthenticationFailed"
+            | "AuthenticationRequired"
+            | "InvalidAuthenticationInfo"
+            | "InvalidSecurity" => "the key or token is wrong, or has expired",
+            _ => return None,
+        };
+        Some(format!("permission denied by the server: {problem}{self}"))
+    }
+
     fn from_error(error: &object_store::Error) -> Self {
         Self::from_text(&error.to_string())
     }
@@ -232,6 +261,9 @@ impl Answer {
     /// Returns the error for the answer. Unknown answers count as temporary: if that is wrong, the
     /// call only takes longer to fail.
     fn error(&self) -> RemoteError {
+        if let Some(detail) = self.key_problem() {
+            return RemoteError::Denied { detail };
+        }
         let detail = format!("the server answered with an error{self}");
         let is_denied = self.code.as_deref() == Some("AccessDenied");
         match self.status.or(is_denied.then_some(403)) {

@@ -10,6 +10,7 @@ use object_store::path::Path;
 use object_store::{Attribute, Attributes, GetOptions, GetRange, ObjectMeta, ObjectStoreExt};
 
 use super::clients::Store;
+use super::credentials::explain_head;
 use super::error::RemoteError;
 use super::location::Scheme;
 use super::page::Page;
@@ -115,8 +116,11 @@ impl RemoteObject {
             head: true,
             ..self.options()
         };
-        let answer = soon(self.store.objects.get_opts(&self.path, options)).await?;
-        Ok((ObjectStat::from(&answer.meta), answer.attributes))
+        let error = match soon(self.store.objects.get_opts(&self.path, options)).await {
+            Ok(answer) => return Ok((ObjectStat::from(&answer.meta), answer.attributes)),
+            Err(error) => error,
+        };
+        Err(explain_head(self, error).await)
     }
 
     /// Returns options that ask for the bytes as they are stored.

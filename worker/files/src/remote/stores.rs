@@ -13,7 +13,7 @@ use super::error::RemoteError;
 use super::location::{Location, Scheme};
 use super::object::RemoteObject;
 use super::secret_store::SecretStore;
-use super::{profile, settings};
+use super::settings::Settings;
 use crate::secrets::{JobSecrets, OwnCredentials, Secret, Secrets, UrlPrefix};
 
 /// Like the environment, whose credentials it adds to, this belongs to the whole process.
@@ -117,10 +117,11 @@ impl Stores {
     /// the machine's role, which takes long to fail on a machine without one.
     pub(crate) fn has_keys_for(&self, scheme: Scheme) -> bool {
         let secrets = self.secrets.current().unwrap_or_default();
+        let settings = Settings::from_environment(scheme);
         let reads_profile = scheme == Scheme::S3 && self.clients.reads_profiles;
         secrets.iter().any(|secret| !secret.urls.is_empty())
-            || settings::environment_has_keys(scheme)
-            || reads_profile && matches!(profile::in_use(), Ok(Some(_)))
+            || settings.has_keys()
+            || reads_profile && settings.check(true).is_ok_and(|checked| checked.has_keys())
     }
 
     /// Returns an object at a location.
@@ -159,7 +160,7 @@ impl Stores {
             Fallback::Nothing => Err(needs_secret(
                 "the worker keeps its own credentials (--own-credentials keep)",
             )),
-            Fallback::Keys if settings::environment_needs_role(scheme) => {
+            Fallback::Keys if Settings::from_environment(scheme).needs_role() => {
                 let detail = "only the workers have the job's secrets: to look at it from here, \
                               put keys into this environment";
                 Err(RemoteError::Denied {

@@ -7,18 +7,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use object_store::ClientOptions;
 use object_store::client::{
     ClientConfigKey, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest,
     HttpResponse, HttpService, ReqwestConnector,
 };
+use object_store::{Certificate, ClientOptions};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::breaker::{Breaker, GuardedClient};
 use super::copy::{is_answered_early, with_true_status};
+use super::credentials::ExplainingClient;
 use super::error::RemoteError;
-use super::settings::is_true;
+use super::settings::{CheckedSettings, is_true};
 use super::web::{CONNECT_TIMEOUT, READ_TIMEOUT};
 
 /// With fewer, requests would wait here until their time is up.
@@ -33,7 +34,7 @@ const REGION_BYTES_MAX: usize = 32;
 #[derive(Debug, Clone)]
 pub(super) struct Throttled {
     last: Arc<Mutex<Option<LastClient>>>,
-    has_secret: bool,
+    settings: Arc<CheckedSettings>,
     breaker: Arc<Breaker>,
 }
 
@@ -45,10 +46,10 @@ struct LastClient {
 }
 
 impl Throttled {
-    pub(super) fn new(has_secret: bool, breaker: Arc<Breaker>) -> Self {
+    pub(super) fn new(settings: Arc<CheckedSettings>, breaker: Arc<Breaker>) -> Self {
         Self {
             last: Arc::default(),
-            has_secret,
+            settings,
             breaker,
         }
     }
@@ -61,14 +62,19 @@ impl Throttled {
 
 impl HttpConnector for Throttled {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = if self.has_secret {
-            without_redirects(options).map_err(|error| RemoteError::of_request(&error))?
+        let client = if self.settings.is_secret() {
+            without_redirects(options, &self.settings)
+                .map_err(|error| RemoteError::of_request(&error))?
         } else {
-            ReqwestConnector::default().connect(options)?
+            let mut options = options.clone();
+            for authority in &self.settings.authorities {
+                options = options.with_root_certificate(Certificate::from_der(authority)?);
+            }
+            ReqwestConnector::default().connect(&options)?
         };
         let client = HttpClient::new(Throttle {
             client,
-            has_secret: self.has_secret,
+            settings: self.settings.clone(),
             permits: Semaphore::new(REQUESTS_MAX),
             limit: Mutex::new(Limit {
                 requests: REQUESTS_MAX,
@@ -80,6 +86,11 @@ impl HttpConnector for Throttled {
         let client = HttpClient::new(GuardedClient {
             client,
             breaker: self.breaker.clone(),
+            is_for_store: is_for_store.clone(),
+        });
+        let client = HttpClient::new(ExplainingClient {
+            client,
+            settings: self.settings.clone(),
             is_for_store: is_for_store.clone(),
         });
         let last = LastClient {
@@ -94,7 +105,10 @@ impl HttpConnector for Throttled {
 }
 
 /// Returns the client of a secret. That of the library would take tokens wherever a redirect leads.
-fn without_redirects(options: &ClientOptions) -> reqwest::Result<HttpClient> {
+fn without_redirects(
+    options: &ClientOptions,
+    settings: &CheckedSettings,
+) -> reqwest::Result<HttpClient> {
     let is_on = |key| options.get_config_value(&key).is_some_and(is_true);
     let mut builder = reqwest::Client::builder()
         .user_agent(concat!("vivat/", env!("CARGO_PKG_VERSION")))
@@ -107,6 +121,9 @@ fn without_redirects(options: &ClientOptions) -> reqwest::Result<HttpClient> {
     if let Some(proxy) = options.get_config_value(&ClientConfigKey::ProxyUrl) {
         builder = builder.proxy(reqwest::Proxy::all(proxy)?);
     }
+    for authority in &settings.authorities {
+        builder = builder.tls_certs_merge([reqwest::Certificate::from_der(authority)?]);
+    }
     // A user's own binary may turn these features on, and they would change the sizes of objects.
     let builder = builder.no_gzip().no_brotli().no_zstd().no_deflate();
     Ok(HttpClient::new(builder.build()?))
@@ -114,7 +131,7 @@ fn without_redirects(options: &ClientOptions) -> reqwest::Result<HttpClient> {
 
 #[derive(Debug)]
 struct Throttle {
-    has_secret: bool,
+    settings: Arc<CheckedSettings>,
     client: HttpClient,
     permits: Semaphore,
     limit: Mutex<Limit>,
@@ -168,13 +185,11 @@ impl HttpService for Throttle {
             .as_ref()
             .and_then(|signature| signature.to_str().ok());
         let detail = if let Some(region) = wrong_region(&answer, signature.unwrap_or_default()) {
-            let place = if self.has_secret {
-                "below [env]"
-            } else {
-                "for the workers"
-            };
+            let place = self.settings.place_of_region();
             format!("the bucket is in the region {region}: set AWS_REGION={region} {place}")
-        } else if self.has_secret && matches!(answer.status().as_u16(), 301..=303 | 307 | 308) {
+        } else if self.settings.is_secret()
+            && matches!(answer.status().as_u16(), 301..=303 | 307 | 308)
+        {
             "requests with a secret do not follow redirects: set the final endpoint".to_owned()
         } else {
             return Ok(answer);
