@@ -22,7 +22,9 @@ def in_folder(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 def told(*words: str, code: int = 0) -> str:
-    ended = subprocess.run([binary(), *words], capture_output=True, text=True, check=False)
+    ended = subprocess.run(
+        [binary(), *words], input="", capture_output=True, text=True, check=False
+    )
     assert ended.returncode == code, ended.stderr
     return ended.stderr
 
@@ -104,3 +106,35 @@ def test_put_replaces_a_dataset_with_what_a_secret_opens(
     cluster.fetch("vivat://replaced", "fetched")
     assert Path("fetched").read_text() == "new\n"
     cluster.remove("replaced")
+
+
+def test_only_who_may_change_a_dataset_replaces_it(cluster: vivat.Cluster) -> None:
+    authority = Path(str(cluster.identity)).with_name("authority.pem")
+    for name in ("ann", "bob", "eve"):
+        issue = ["cluster", "identity", "issue", f"--authority={authority}"]
+        told(*issue, f"client/submit/{name}", f"{name}.pem")
+        Path(name).write_text(name)
+
+    def data(name: str, line: str, code: int = 0) -> str:
+        flags = [f"--cluster={cluster.address}", f"--identity={name}.pem"]
+        return told("data", *line.split(), *flags, code=code)
+
+    data("ann", "put anns ann")
+    assert "somebody else" in data("eve", "put anns eve --overwrite", code=6)
+    data("ann", "share anns --with=eve --may-change=bob")
+    assert "reading only" in data("eve", "put anns eve --overwrite", code=6)
+    data("bob", "put anns bob --overwrite")
+    assert "no bytes" in data("bob", "put anns - --overwrite", code=1)
+
+    data("eve", "get anns fetched")
+    assert Path("fetched").read_text() == "bob"
+    assert [known["owner"] for known in cluster.datasets() if known["name"] == "anns"] == ["ann"]
+    data("ann", "rm anns --yes")
+
+
+def test_incomplete_rows_leave_room_for_a_bad_record() -> None:
+    for number in range(24):
+        Path(f"{number}.csv").write_text("x,y\n1,2\n,3\n2,4\n")
+    Path("z.csv").write_text("x,y\n1,2\nsix,3\n")
+    fit = ["linear-regression", "*.csv", "-ptarget=y", "-pfeatures=x"]
+    assert "z.csv line 3" in told("run", *fit, "--skip-bad-records=1", "--split-size=20")

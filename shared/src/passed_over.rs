@@ -204,8 +204,8 @@ impl PassedOver {
             ),
             Self::UnmatchedLeft | Self::UnmatchedRight => ("found no partner", "found no partner"),
             Self::NoUrlLine => (
-                "was passed over: it is not a URL, a tab and a text",
-                "were passed over: each is not a URL, a tab and a text",
+                "was passed over: it is not of the form URL<TAB>TEXT",
+                "were passed over: they are not of the form URL<TAB>TEXT",
             ),
             Self::NoLinkLine => (
                 "was passed over: it has no tab",

@@ -125,6 +125,14 @@ async fn open(
     Ok((workers, opened))
 }
 
+/// A command that has failed before a pipe must not wipe a dataset.
+fn nothing_piped(name: &str) -> Failure {
+    Failure::failed(format!(
+        "the pipe gave no bytes, so `{name}` was not overwritten"
+    ))
+    .hint("check the command before the pipe; to empty the dataset, put an empty file")
+}
+
 fn given_up(name: &str) -> Failure {
     Failure::new(
         "cancelled",
@@ -187,8 +195,13 @@ impl Putting<'_> {
         sender: BlockSender,
         watch: Arc<Watch>,
     ) -> Result<u32, Failure> {
+        // Only a pipe has no size before it is read.
+        let is_piped = sources.bytes().is_none();
         let cutting = Cutting::new(self.spec.format, self.block_bytes, sender, watch);
         let mut cut = tokio::task::spawn_blocking(move || cutting.run(&sources.files)).await??;
+        if self.overwrite && is_piped && cut.bytes == 0 {
+            return Err(nothing_piped(&self.spec.name));
+        }
         let listed = files_fit_the_log(&cut.files);
         let list_blocks = if listed {
             0

@@ -245,7 +245,10 @@ fn print(app: &App, found: &DescribedInput, flags: &str) -> Result<(), Failure> 
     lines.push(match records.is_estimate {
         false
             if records.all == 0
-                && description.columns.is_empty()
+                && description
+                    .columns
+                    .iter()
+                    .all(|column| column.name.is_empty())
                 && description.bad_records == 0 =>
         {
             (unit, "0: it is empty".to_owned())

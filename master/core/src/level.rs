@@ -47,6 +47,7 @@
 //! | 5 | 0.6.0 | plans and closes may have backups; a stalled task avoids its worker |
 //! | 5 | 0.6.0 | a job waits for a store that is away |
 //! | 5 | 0.6.0 | a client replaces a dataset in one step; six more reasons to pass over records |
+//! | 5 | 0.6.0 | in a full list, a bad record takes the place of one that was passed over |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

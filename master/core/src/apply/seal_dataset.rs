@@ -7,10 +7,10 @@ use vivat_shared::dataset::is_contained;
 use vivat_shared::ids::DatasetId;
 use vivat_shared::limits::FILES_LISTED_MAX;
 
-use super::Context;
 use super::append_blocks::{invalid, open_dataset};
 use super::effects::release_dataset;
 use super::open_dataset::IfTaken;
+use super::{Context, check_dataset_change};
 use crate::command::{DatasetSeal, Event, Rejection, Reply};
 use crate::state::{Dataset, FileList, Sealed};
 
@@ -21,7 +21,12 @@ pub(super) fn apply(
     if_taken: IfTaken,
 ) -> Result<Reply, Rejection> {
     if let Some(known) = context.state.directory.get(dataset) {
-        context.check_owner(known.owner.as_ref(), dataset)?;
+        // A replacement may have gone to the former owner, but its writer may repeat the call.
+        if matches!(if_taken, IfTaken::Replace) && known.sealed.is_some() {
+            check_dataset_change(context.state, &context.caller, known)?;
+        } else {
+            context.check_owner(known.owner.as_ref(), dataset)?;
+        }
     }
     let state = &mut *context.state;
     let sealed = Sealed {

@@ -28,7 +28,13 @@ pub(super) fn note_skipped(
         record.passed_over = record.passed_over.filter(|reason| is_logged(*reason));
         // Reruns and later rounds skip the same records again.
         let is_told = keeps_first && keep_first(&mut job.skipped, &record);
-        if !is_told && job.skipped.len() < SKIPPED_RECORDS_MAX && !job.skipped.contains(&record) {
+        if is_told || job.skipped.contains(&record) {
+            continue;
+        }
+        if level >= Level::V0_6 && record.passed_over.is_none() {
+            make_room(&mut job.skipped);
+        }
+        if job.skipped.len() < SKIPPED_RECORDS_MAX {
             job.skipped.push(record);
         }
     }
@@ -39,6 +45,24 @@ pub(super) fn note_skipped(
             skipped_max,
         };
         fail_job(context, attempt.job(), cause);
+    }
+}
+
+/// Frees a place in a full list for a bad record, which has a cause of its own. The last record
+/// that only repeats an earlier one's reason goes.
+fn make_room(listed: &mut Vec<SkippedRecord>) {
+    if listed.len() < SKIPPED_RECORDS_MAX {
+        return;
+    }
+    let repeated = (0..listed.len()).rfind(|at| {
+        let reason = listed[*at].passed_over;
+        reason.is_some()
+            && listed[..*at]
+                .iter()
+                .any(|earlier| earlier.passed_over == reason)
+    });
+    if let Some(at) = repeated {
+        listed.remove(at);
     }
 }
 

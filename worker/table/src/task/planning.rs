@@ -321,14 +321,14 @@ impl Planner<'_> {
     }
 
     /// Converts a query's mistake. An empty input may be why a column is unknown.
-    fn query_error(&self, error: &DataFusionError) -> EngineError {
-        let mut error = self.runtime.error(error);
+    fn query_error(&self, cause: &DataFusionError) -> EngineError {
+        let mut error = self.runtime.error(cause);
         if let EngineError::Parameter { detail, .. } = &mut error
             && let Some(input) = self
                 .tables
                 .iter()
                 .find_map(InspectedInput::display_if_empty)
-            && let Some(message) = with_empty_input(detail, input)
+            && let Some(message) = with_empty_input(cause, detail, input)
         {
             *detail = message;
         }

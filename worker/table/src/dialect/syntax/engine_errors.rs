@@ -107,8 +107,25 @@ impl SqlError {
 }
 
 /// Adds to the message about an unknown column that an input is empty. Returns `None` for any other
-/// message.
-pub(crate) fn with_empty_input(message: &str, input: &str) -> Option<String> {
+/// message, and for a column of a table that has others.
+pub(crate) fn with_empty_input(
+    error: &DataFusionError,
+    message: &str,
+    input: &str,
+) -> Option<String> {
+    if let DataFusionError::SchemaError(problem, _) =
+        error.iter().next().unwrap_or(error).find_root()
+        && let SchemaError::FieldNotFound {
+            field,
+            valid_fields,
+        } = problem.as_ref()
+        && field.relation.is_some()
+        && valid_fields
+            .iter()
+            .any(|known| known.relation == field.relation && known.name != "line")
+    {
+        return None;
+    }
     let (problem, place) = message.split_at(message.find('\n').unwrap_or(message.len()));
     if !problem.contains("there is no column `") {
         return None;
