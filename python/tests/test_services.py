@@ -98,18 +98,19 @@ def test_only_what_another_users_worker_cannot_open_is_copied(
     cluster, folder = foreign
     (folder / "in").mkdir()
     table = folder / "in/a.csv"
-    table.write_text("n\n1\n")
+    table.write_text("n\na\n")
 
     def ask(*words: str) -> str:
         return run(folder, *cluster._flags, *words)
 
-    assert ask("run", "word-count", "in") == "1\t1\nn\t1\n"
-    assert ask("sql", f"from '{table}'") == "n\n1\n"
+    assert ask("run", "word-count", "in", "--reducers=1") == "a\t1\nn\t1\n"
+    assert ask("sql", f"from '{table}'") == "n\na\n"
     assert len(list(cluster.run("word-count", str(table)))) == 2
     for output, writer in [("out", 0), ("home/out", NOBODY)]:
-        job = json.loads(ask("run", "word-count", "in", f"--output={output}", "-o", "json"))
+        words = ["word-count", "in", f"--output={output}", "--overwrite"]
+        ask("run", *words)
         assert (folder / output).stat().st_uid == writer
-        assert "upload-" not in ask("job", "show", job["job_id"], "-o", "json")
+        assert not json.loads(ask("job", "plan", *words, "-o", "json"))["brought_over"]
 
     table.chmod(0o600)
-    assert ask("each", "in", "--", "cat") == "n\n1\n"
+    assert ask("each", "in", "--", "cat") == "n\na\n"

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import csv
 import io
+import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
@@ -60,8 +61,8 @@ def unite(
     found = _schemas(cluster, place, suffix, options)
     if len(found) < 2:
         return
-    if "://" not in place and (hosts := cluster.hosts()) and hosts != {this_host()}:
-        # The result was fetched, and those workers cannot reach it.
+    if "://" not in place and _was_fetched(cluster, place):
+        # Those workers cannot write there.
         cluster, options = type(cluster)("embedded"), {"progress": options.get("progress", True)}
     try:
         sink = _Converting(suffix, found)
@@ -76,6 +77,18 @@ def unite(
             code="schemas-differ",
             hint="correct the function, and save again with overwrite=True",
         ) from None
+
+
+def _was_fetched(cluster: Cluster, place: str) -> bool:
+    """Returns true if a worker is on another machine, or is not the user who wrote the result."""
+    user = os.geteuid()
+    manifest = Path(place, "_manifest.json")
+    is_own = manifest.exists() and manifest.stat().st_uid == user
+    for worker in cluster.live_workers() or ():
+        its_user = worker["labels"].get("setting.user", str(user)).partition(":")[0]
+        if worker["host"] != this_host() or (is_own and its_user != str(user)):
+            return True
+    return False
 
 
 def _schemas(cluster: Cluster, place: str, suffix: str, options: Mapping[str, Any]) -> list[bytes]:

@@ -11,7 +11,7 @@ use vivat_client::{LeaderClient, host};
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::settings::USER_LABEL;
 use vivat_view::failure::Failure;
-use vivat_view::job_text::RESULT_PREFIX;
+use vivat_view::job_text::is_temporary_result;
 
 use crate::draft::paths::Location;
 use crate::draft::{Draft, piped};
@@ -89,10 +89,12 @@ impl Transfer {
             };
         };
         // Root could write a temporary result, but this user could not delete it.
-        if !is_temporary(output) && accounts.iter().all(|account| account.may_write(output)) {
+        if !is_temporary_result(&output.to_string_lossy())
+            && accounts.iter().all(|account| account.may_write(output))
+        {
             Self::Nothing
-        } else if output.exists() {
-            // It may lie among the inputs, and only the upload would know to skip it.
+        } else if draft.inputs.iter().any(|input| may_overlap(input, output)) {
+            // Only the upload would know to skip the earlier result.
             Self::Everything
         } else {
             Self::Output
@@ -100,10 +102,16 @@ impl Transfer {
     }
 }
 
-/// Returns true for an output that this command or the Python module deletes after reading it.
-fn is_temporary(output: &Path) -> bool {
-    let folder = output.parent().and_then(Path::file_name);
-    folder.is_some_and(|name| name.to_string_lossy().starts_with(RESULT_PREFIX))
+/// Returns true if an output exists, and an input may include files of it.
+fn may_overlap(input: &Location, output: &Path) -> bool {
+    let Ok(output) = output.canonicalize() else {
+        return false;
+    };
+    // Of a glob, this is the folder before the first wildcard.
+    let existing = Path::new(&input.path)
+        .ancestors()
+        .find_map(|path| path.canonicalize().ok());
+    existing.is_some_and(|input| output.starts_with(&input) || input.starts_with(&output))
 }
 
 /// Returns true if a place has a file that this process may read, and one of the accounts may not.

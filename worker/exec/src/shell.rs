@@ -4,8 +4,8 @@
 //! file that the script writes, because a side file could not be written.
 
 use crate::script::{is_script, last_part};
+use crate::shell_options::{is_shell, program_name};
 
-const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "fish", "ksh", "zsh"];
 /// Other programs whose first argument is a script, without the digits of a version.
 const INTERPRETERS: [&str; 12] = [
     "awk", "gawk", "lua", "mawk", "node", "perl", "php", "pypy", "python", "Rscript", "ruby",
@@ -30,14 +30,13 @@ enum Expected {
 
 impl Expected {
     fn after_word(self, word: &str) -> Self {
-        let program =
-            last_part(word).trim_end_matches(|sign: char| sign.is_numeric() || sign == '.');
+        let program = program_name(word);
         if word.is_empty()
             || self == Self::Script && word.starts_with('-')
             || self == Self::Program && (word.contains('=') || KEYWORDS.contains(&word))
         {
             self
-        } else if SHELLS.contains(&program)
+        } else if is_shell(program)
             || INTERPRETERS.contains(&program)
             || self == Self::Program && word == "."
         {

@@ -4,7 +4,7 @@
 //! does not rely on finding the script. It finds the last word that could be the script, and takes
 //! all words up to that one for code.
 
-use crate::script::{is_script, last_part};
+use crate::script::last_part;
 
 /// With `-c` among their options, these run the first word after the options.
 const POSIX_SHELLS: [&str; 16] = [
@@ -14,16 +14,18 @@ const POSIX_SHELLS: [&str; 16] = [
 /// These run the value of each `-c`, wherever it stands.
 const OTHER_SHELLS: [&str; 7] = ["csh", "elvish", "fish", "nu", "pwsh", "tcsh", "xonsh"];
 /// These pass the value of `-c` to a shell.
-const SHELL_CALLERS: [&str; 3] = ["runuser", "script", "su"];
+const SHELL_CALLERS: [&str; 3] = ["runuser", "sg", "su"];
 /// These join their arguments, and pass them to a shell.
-const JOINERS: [&str; 4] = ["parallel", "sg", "ssh", "watch"];
+const JOINERS: [&str; 3] = ["parallel", "ssh", "watch"];
 /// These run the command that follows their own arguments.
-const WRAPPERS: [&str; 12] = [
-    "busybox", "chrt", "env", "ionice", "nice", "nohup", "setsid", "stdbuf", "sudo", "taskset",
-    "time", "timeout",
+const WRAPPERS: [&str; 16] = [
+    "busybox", "chrt", "doas", "env", "flock", "ionice", "nice", "nohup", "setsid", "sshpass",
+    "stdbuf", "sudo", "taskset", "time", "timeout", "xargs",
 ];
 /// A shell runs the `$(...)` in these variables.
 const EXPANDED_VARIABLES: [&str; 3] = ["BASH_ENV=", "ENV=", "PS4="];
+/// A word with one of these is more than a path.
+const SCRIPT_SIGNS: [char; 10] = [' ', '\t', '\n', '<', '>', ';', '|', '&', '(', '`'];
 /// Long options with a value. Bash also takes its long options with one dash.
 const LONG_WITH_VALUE: [&str; 3] = ["emulate", "init-file", "rcfile"];
 const LONG_WITHOUT_VALUE: [&str; 6] = ["login", "no-rcs", "noprofile", "norc", "posix", "verbose"];
@@ -43,8 +45,7 @@ pub(crate) struct Word {
 pub(crate) fn script_position(words: &[String]) -> Option<usize> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     words.iter().enumerate().find_map(|(at, word)| {
-        let name = program_name(word);
-        if !POSIX_SHELLS.contains(&name) && name != "fish" {
+        if !is_shell(program_name(word)) {
             return None;
         }
         let arguments = &words[at + 1..];
@@ -88,7 +89,10 @@ pub(crate) fn reaches_code(words: &[Word]) -> bool {
         }
         let is_certain = operand == at + 1 + first_operand(&filled[at + 1..], likely_values);
         let uses_name = |word: &Word| word.typed.contains("$0") || word.typed.contains("${0");
-        if has_script && is_certain && !code.iter().any(uses_name) {
+        // In `env -C dash ...`, the word is the value of an option.
+        let follows_option = at > 0 && filled[at - 1].starts_with('-');
+        let is_program = are_wrappers(&words[..at]) && !follows_option;
+        if has_script && is_certain && is_program && !code.iter().any(uses_name) {
             script_name = Some(operand + 1);
         }
     }
@@ -107,15 +111,21 @@ fn reaches_other_code(words: &[Word], at: usize) -> bool {
             .take_while(|word| !word.typed.starts_with(":::"));
         return joined.any(|word| word.is_tainted);
     }
-    if OTHER_SHELLS.contains(&name) || is_program && SHELL_CALLERS.contains(&name) {
+    // The `-c` of `flock FILE gzip -c` is not flock's.
+    let locks_script = name == "flock"
+        && arguments
+            .iter()
+            .position(|word| is_script_option(&word.filled))
+            .is_some_and(|option| are_wrappers(&words[at..=at + option]));
+    if OTHER_SHELLS.contains(&name) || SHELL_CALLERS.contains(&name) || locks_script {
         return script_values(arguments).any(|word| word.is_tainted);
     }
-    if name == "flock" || name.ends_with("sh") {
+    if name == "script" || name.ends_with("sh") && !name.contains('.') {
         // This may be an unknown shell, or `rhash -c {}`. A script has several words.
         return arguments
             .iter()
             .skip_while(|word| !is_script_option(&word.filled))
-            .any(|word| word.is_tainted && word.typed.contains([' ', '\t', '\n', '<', ';', '|']));
+            .any(|word| word.is_tainted && word.typed.contains(SCRIPT_SIGNS));
     }
     let mut variables = EXPANDED_VARIABLES.iter();
     is_program && word.is_tainted && variables.any(|name| word.typed.starts_with(name))
@@ -137,8 +147,10 @@ fn split_as_env(words: &[Word]) -> Option<Vec<Word>> {
     let mut split: Vec<Word> = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
-        let is_for_env =
-            are_wrappers(&split) && split.iter().any(|word| last_part(&word.typed) == "env");
+        let env = split
+            .iter()
+            .rposition(|word| last_part(&word.typed) == "env");
+        let is_for_env = env.is_some_and(|env| are_wrappers(&split[env..]));
         let Some(attached) = split_option_value(&word.filled).filter(|_| is_for_env) else {
             split.push(word.clone());
             continue;
@@ -154,7 +166,12 @@ fn split_as_env(words: &[Word]) -> Option<Vec<Word>> {
         let text = next.map_or(attached, |next| next.filled.as_str());
         let parts = shlex::split(&text.replace("\\_", " "))?;
         split.extend(parts.into_iter().map(|part| Word {
-            typed: part.clone(),
+            // A variable like `${SHELL}` may name any shell.
+            typed: if part.contains("${") {
+                "sh".to_owned()
+            } else {
+                part.clone()
+            },
             filled: part,
             is_tainted: false,
         }));
@@ -176,25 +193,32 @@ fn split_option_value(word: &str) -> Option<&str> {
 /// Returns true if a program may follow these words, as it follows `nice -n 5 env A=b`.
 fn are_wrappers(words: &[Word]) -> bool {
     let mut may_be_value = false;
+    let mut awaits_lock = false;
     words.iter().all(|word| {
         let text = word.typed.as_str();
         let is_option = text.starts_with('-');
+        let is_number = text.starts_with(|sign: char| sign.is_ascii_digit());
+        let is_lock = awaits_lock && !is_option && !is_number;
+        awaits_lock = awaits_lock && !is_lock || last_part(text) == "flock";
         std::mem::replace(&mut may_be_value, is_option)
+            || is_lock
             || is_option
             || text.contains('=')
-            || text.starts_with(|sign: char| sign.is_ascii_digit())
+            || is_number
             || WRAPPERS.contains(&last_part(text))
     })
 }
 
 /// Returns `bash` for `/bin/bash`, `bash5.2` and `bash-static`.
-fn program_name(word: &str) -> &str {
-    let name = last_part(word);
-    if is_script(name) {
-        return "";
-    }
-    let end = name.find(|sign: char| sign.is_ascii_digit() || sign == '-' || sign == '.');
-    &name[..end.unwrap_or(name.len())]
+pub(crate) fn program_name(word: &str) -> &str {
+    last_part(word)
+        .trim_end_matches("-static")
+        .trim_end_matches(|sign: char| sign.is_ascii_digit() || sign == '-' || sign == '.')
+}
+
+/// Returns true for a shell whose scripts look like those of `sh`.
+pub(crate) fn is_shell(program: &str) -> bool {
+    POSIX_SHELLS.contains(&program) || program == "fish"
 }
 
 fn is_script_option(word: &str) -> bool {

@@ -131,6 +131,10 @@ mod tests {
             "mksh -T - -c 'cat {}'",
             "mysh -co x 'cat {}'",
             "nice -n 1 ssh host cat {}",
+            "env -C dash -ucache A=b bash -c 'cat {}'",
+            "flock -w 5 lock -c ./{name}",
+            "flock lock ssh host cat {}",
+            "uv run env -S '${SHELL} -c' 'cat {}'",
             "su me -c 'cat {}'",
             "bash --unknown value -c 'cat {}'",
         ] {
@@ -138,6 +142,8 @@ mod tests {
         }
         for line in [
             "gzip -c {}",
+            "grep -f fish.txt -c {}",
+            "sh run.sh -c 'a {}'",
             "rhash -c {}",
             "nice grep ssh {}",
             "grep sh --color {}",
