@@ -83,7 +83,11 @@ impl ExplainingClient {
                 source: Box::new(error),
             });
             let detail = self.describe_failure(&format!(" ({error})"));
-            RemoteError::Temporary { detail }
+            if matches!(error, RemoteError::Refused { .. }) {
+                RemoteError::Refused { detail }
+            } else {
+                RemoteError::Temporary { detail }
+            }
         })?;
         let status = answer.status().as_u16();
         if answer.status().is_success() || status == 403 && may_fall_back {

@@ -99,7 +99,10 @@ impl RemoteObject {
 
     /// Like [`Self::look`], for an input in a store. The marker of a folder counts as not found.
     pub(crate) async fn look_at_input(&self) -> Result<ObjectStat, RemoteError> {
-        let (found, attributes) = self.head().await?;
+        let (found, attributes) = match self.head().await {
+            Ok(head) => head,
+            Err(error) => return Err(explain_head(self, error).await),
+        };
         if found.bytes == 0 && marks_folder(&attributes) {
             return Err(RemoteError::NotFound);
         }
@@ -116,11 +119,8 @@ impl RemoteObject {
             head: true,
             ..self.options()
         };
-        let error = match soon(self.store.objects.get_opts(&self.path, options)).await {
-            Ok(answer) => return Ok((ObjectStat::from(&answer.meta), answer.attributes)),
-            Err(error) => error,
-        };
-        Err(explain_head(self, error).await)
+        let answer = soon(self.store.objects.get_opts(&self.path, options)).await?;
+        Ok((ObjectStat::from(&answer.meta), answer.attributes))
     }
 
     /// Returns options that ask for the bytes as they are stored.

@@ -242,7 +242,12 @@ fn secret_that_would_need_the_machines_role_or_has_a_mistake_makes_no_client() {
         ("s3", "AWS_SESSION_TOKEN = \"hunter2\\nx\"", "one line"),
         ("gs", "GOOGLE_SERVICE_ACCOUNT_KEY = 'hunter2'", "wrong form"),
     ] {
-        let text = format!("owners = 'all'\nurls = ['{scheme}://b']\n[env]\n{variables}");
+        let keys = if expected == "no complete" {
+            ""
+        } else {
+            "AWS_ACCESS_KEY_ID = 'a'\nAWS_SECRET_ACCESS_KEY = 'b'"
+        };
+        let text = format!("owners = 'all'\nurls = ['{scheme}://b']\n[env]\n{variables}\n{keys}");
         let worker = Worker::new(&[("lake", text)]);
         assert_fails(
             worker.object("lake", "ada", &format!("{scheme}://b/x")),

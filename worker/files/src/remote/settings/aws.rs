@@ -169,7 +169,7 @@ fn add_profile_to(source: &Source, settings: &mut Settings) {
             .push(role_comes_first("container", &instead));
     } else if *source != Source::Unsigned {
         // A public bucket has nothing to do with the region of the user's account.
-        add_default(settings, "AWS_REGION", profile.get("region"));
+        add_region(settings, &profile);
     }
     add_connection(settings, &profile);
 }
@@ -191,7 +191,7 @@ fn role_or_profile(settings: &mut Settings) -> Result<Source, String> {
                 "cannot use {origin}: it has no keys: run `aws configure`"
             ));
         }
-        add_default(settings, "AWS_REGION", profile.get("region"));
+        add_region(settings, &profile);
         add_connection(settings, &profile);
         return machine(settings, None);
     };
@@ -205,7 +205,7 @@ fn role_or_profile(settings: &mut Settings) -> Result<Source, String> {
     settings.insert(KEY_ID, keys.id);
     settings.insert(SECRET_KEY, keys.secret);
     add_default(settings, SESSION_TOKEN, keys.token);
-    add_default(settings, "AWS_REGION", profile.get("region"));
+    add_region(settings, &profile);
     if let Some(endpoint) = profile.endpoint().filter(|_| !settings.has(ENDPOINT)) {
         // A profile has no other way to allow it.
         if values::is_http(&endpoint) && !settings.has("AWS_ALLOW_HTTP") {
@@ -226,6 +226,22 @@ fn role_comes_first(owner: &str, instead: &str) -> SettingsRemark {
 fn add_default(settings: &mut Settings, name: &str, default: Option<Setting>) {
     if let Some(default) = default.filter(|_| !settings.has(name)) {
         settings.insert(name, default);
+    }
+}
+
+/// Adds a profile's region beside keys. A job with a role keeps the region that it has always had.
+fn add_region(settings: &mut Settings, profile: &Profile) {
+    let Some(region) = profile
+        .get("region")
+        .filter(|_| !settings.has("AWS_REGION"))
+    else {
+        return;
+    };
+    if settings.has_keys() {
+        settings.insert("AWS_REGION", region);
+    } else if region.value != "us-east-1" {
+        let text = format!("{region} does not count with a role: set AWS_REGION");
+        settings.remarks.push(SettingsRemark::new(text));
     }
 }
 

@@ -32,6 +32,8 @@ use crate::secrets::Secret;
 
 /// AWS's tools print these beside the keys.
 const IGNORED_IN_SECRETS: [&str; 2] = ["AWS_CREDENTIAL_EXPIRATION", "AWS_EC2_METADATA_DISABLED"];
+/// Google's empty token means "anonymous", and the library reads the emulator's URL itself.
+const KEPT_IF_EMPTY: [&str; 2] = ["GOOGLE_BEARER_TOKEN", "AZURITE_BLOB_STORAGE_URL"];
 
 /// Where a setting came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,8 +107,8 @@ impl Settings {
         let mut settings = Self::new(scheme, Origin::Environment);
         for (name, value) in env::vars_os() {
             let value = value.to_string_lossy();
-            // Templates leave unused variables empty. Google's empty token means "anonymous".
-            if !value.trim().is_empty() || name == "GOOGLE_BEARER_TOKEN" {
+            // Templates leave unused variables empty.
+            if !value.trim().is_empty() || KEPT_IF_EMPTY.iter().any(|kept| name == *kept) {
                 settings.set(&name.to_string_lossy(), &value);
             }
         }
@@ -204,9 +206,12 @@ impl Settings {
 
     /// Sets a value without the white space around it, such as the line end that `echo` adds.
     fn set(&mut self, name: &str, value: &str) {
+        // The library reads these from the environment itself, so they are checked as they are.
+        let is_raw = name.starts_with("GCE_") || name == "IDENTITY_HEADER";
+        let value = if is_raw { value } else { value.trim() };
         let setting = Setting {
             name: name.to_owned(),
-            value: value.trim().to_owned(),
+            value: value.to_owned(),
             origin: self.origin.clone(),
         };
         self.insert(name, setting);

@@ -87,6 +87,7 @@ pub(super) fn further(scheme: Scheme) -> &'static [&'static str] {
             "AZURE_STORAGE_KEY",
             "AZURITE_BLOB_STORAGE_URL",
             "IDENTITY_ENDPOINT",
+            "IDENTITY_HEADER",
         ],
         Scheme::Web => &[],
     }

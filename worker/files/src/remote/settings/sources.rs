@@ -101,6 +101,14 @@ fn choose_for_google(settings: &mut Settings) -> Result<Source, String> {
             file.name
         ));
     }
+    let others = settings.first(&[KEY, FILE, "GOOGLE_APPLICATION_CREDENTIALS"]);
+    if others.is_some()
+        && settings
+            .get(TOKEN)
+            .is_some_and(|token| token.value.is_empty())
+    {
+        settings.take(TOKEN);
+    }
     if settings.is_secret() && settings.is_unsigned() {
         // Its writes are signed in any case, and would take the machine's credentials.
         settings.set(TOKEN, "none");
@@ -150,7 +158,7 @@ fn choose_for_azure(settings: &mut Settings) -> Result<Source, String> {
         return Ok(Source::Configured(chooser.to_string()));
     }
     if let Some(source) = keep_first_keys(settings) {
-        settings.take(IDENTITY);
+        settings.remove(&[IDENTITY, "IDENTITY_HEADER"]);
         if !settings.has("AZURE_TENANT_ID") {
             settings.take("AZURE_AUTHORITY_HOST");
         }

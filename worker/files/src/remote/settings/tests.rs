@@ -130,6 +130,31 @@ async fn no_setting_panics_and_a_refusal_names_its_origin_but_not_its_value() {
 }
 
 #[test]
+fn no_text_of_a_profile_panics_or_is_quoted() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut settings = Settings::new(Scheme::S3, Origin::Environment);
+    settings.set("AWS_EC2_METADATA_DISABLED", "true");
+    settings.set("AWS_SHARED_CREDENTIALS_FILE", "/dev/null");
+    settings.set("AWS_CONFIG_FILE", file.path().to_str().unwrap());
+    let pieces: Vec<&str> = PIECES.split('|').collect();
+    let mut random = StdRng::seed_from_u64(1);
+
+    let starts = ["", "[", "region=", "endpoint_url=", "ca_bundle=", "s3=\n "];
+    for start in starts.iter().cycle().take(CASES_PER_SETUP) {
+        let mut text = format!("[default]\naws_access_key_id=a\naws_secret_access_key=b\n{start}");
+        text.extend((0..3).map(|_| *pieces.choose(&mut random).unwrap()));
+        fs::write(file.path(), &text).unwrap();
+        if let Err(error) = settings.clone().check(true) {
+            let message = error.to_string();
+            assert!(
+                message.contains("profile `default`") && !message.contains("hunter2"),
+                "{text}: {message}"
+            );
+        }
+    }
+}
+
+#[test]
 fn manual_names_only_settings_that_exist() {
     let manual = include_str!("../../../../../docs/store-settings.md");
     let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';

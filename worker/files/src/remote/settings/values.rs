@@ -1,11 +1,14 @@
 //! Checks the values of settings, and the files that they name, wherever they came from.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
 
 use object_store::client::{HttpRequest, HttpRequestBody};
+use parking_lot::Mutex;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -194,6 +197,8 @@ pub(super) fn check_all(settings: &Settings) -> Result<(), String> {
 fn has_form(setting: &Setting, form: Form) -> Result<bool, String> {
     let value = setting.value.as_str();
     Ok(match form {
+        // Nothing would be left for the library to read.
+        Form::TokenFile | Form::GoogleKeyFile if is_pipe(Path::new(value)) => true,
         Form::Text | Form::Parsed(_) => is_line(value),
         Form::Token => is_token(value),
         Form::TokenFile => read_token(setting).map(|_| true)?,
@@ -283,7 +288,26 @@ fn is_google_key(text: &str) -> bool {
         .is_ok_and(|key| key.is_object() && key["gcs_base_url"].as_str().is_none_or(is_base_url))
 }
 
+fn is_pipe(path: &Path) -> bool {
+    path.metadata().is_ok_and(|file| file.file_type().is_fifo())
+}
+
+/// Reads a file. The text of a pipe, as from `<(pass aws)`, is kept for the next client.
 pub(super) fn read_text(path: &Path) -> io::Result<String> {
+    static PIPES: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+    if !is_pipe(path) {
+        return read_bounded(path);
+    }
+    let mut pipes = PIPES.lock();
+    if let Some(text) = pipes.get(path) {
+        return Ok(text.clone());
+    }
+    let text = read_bounded(path)?;
+    pipes.insert(path.to_owned(), text.clone());
+    Ok(text)
+}
+
+fn read_bounded(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?
         .take(FILE_BYTES_MAX + 1)
