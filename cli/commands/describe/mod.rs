@@ -236,36 +236,18 @@ fn print(app: &App, found: &DescribedInput, flags: &str) -> Result<(), Failure> 
         1 => ("size", size.to_string()),
         count => ("size", format!("{size} in {} files", thousands(count))),
     });
-    let records = description.records;
     let unit = if description.columns.is_empty() {
         "lines"
     } else {
         "rows"
     };
-    lines.push(match records.is_estimate {
-        false
-            if records.all == 0
-                && description
-                    .columns
-                    .iter()
-                    .all(|column| column.name.is_empty())
-                && description.bad_records == 0 =>
-        {
-            (unit, "0: it is empty".to_owned())
-        }
-        false => (unit, thousands(records.all)),
-        true => {
-            let seen = thousands(records.seen);
-            let all = thousands(records.all);
-            (unit, format!("about {all}, judging by the first {seen}"))
-        }
-    });
+    lines.push((unit, record_count(files)));
     if description.bad_records > 0 {
         let bad = thousands(description.bad_records);
         lines.push(("not read", format!("{bad}, which do not fit the format")));
     }
     app.lines([&*shown(&found.name), "", &facts(lines, 13)])?;
-    if description.columns.is_empty() {
+    if description.columns.is_empty() || is_empty(files) {
         return Ok(());
     }
     app.data("\n")?;
@@ -284,6 +266,33 @@ fn print(app: &App, found: &DescribedInput, flags: &str) -> Result<(), Failure> 
         app.note(&format!("to use it: {}", next_line(found, flags)));
     }
     Ok(())
+}
+
+/// Returns true if the files have neither a header nor a record.
+fn is_empty(files: &DescribedFiles) -> bool {
+    let description = &files.description;
+    description.records.all == 0
+        && !description.records.is_estimate
+        && description.bad_records == 0
+        && description
+            .columns
+            .iter()
+            .all(|column| column.name.is_empty())
+}
+
+fn record_count(files: &DescribedFiles) -> String {
+    let records = files.description.records;
+    let all = thousands(records.all);
+    if is_empty(files) {
+        "0: it is empty".to_owned()
+    } else if records.is_estimate {
+        format!(
+            "about {all}, judging by the first {}",
+            thousands(records.seen)
+        )
+    } else {
+        all
+    }
 }
 
 fn percent(share: f64) -> String {
