@@ -211,6 +211,22 @@ def test_broken_download_begins_again(web: Web, framing: str) -> None:
     assert count(web.url(Habits(framing=framing, change="grows"))) == 12
 
 
+def test_reuse_and_loads_notice_new_bytes_under_the_same_version(web: Web, tmp_path: Path) -> None:
+    url = web.url(Habits(version="weak"))
+    each = ["each", url, f"--output={tmp_path}/out", "--reuse", "--", "cp", "{}", "{out}"]
+    load = ["sql", "from t", f"--table=t={url}", "--only-new=t", f"--output={tmp_path}/lake"]
+    load += ["--parts-format=delta", "--append"]
+    web.file = b"n\n1\n"
+    run(*each)
+    run(*load)
+    run(*load)
+
+    web.file = b"n\n2\n"
+    run(*each)
+    assert (tmp_path / "out/t.csv").read_bytes() == web.file
+    assert "it has changed" in run(*load, fails=True)
+
+
 def test_parquet_needs_no_ranges(web: Web, tmp_path: Path) -> None:
     file = tmp_path / "t.parquet"
     run("sql", "select 7 as k", f"--output={file}", "--output-format=parquet")

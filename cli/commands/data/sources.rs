@@ -10,6 +10,7 @@ use std::fs::{self, FileType};
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
+use vivat_files::remote::Downloads;
 use vivat_files::source::{ListError, UrlFile, alternatives, list_all};
 use vivat_shared::dataset::{Shape, is_contained};
 use vivat_shared::files::{GLOB_CHARACTERS, before_glob};
@@ -100,6 +101,7 @@ pub fn find(typed: &[OsString]) -> Result<Sources, Failure> {
         files: Vec::new(),
         remarks: Vec::new(),
         is_alone: typed.len() == 1,
+        downloads: Downloads::default(),
     };
     let mut shape = Shape::Directory;
     for typed in typed {
@@ -127,6 +129,7 @@ struct SourceFinder {
     remarks: Vec<String>,
     /// True if only one source was typed. Then names need no prefix that tells sources apart.
     is_alone: bool,
+    downloads: Downloads,
 }
 
 impl SourceFinder {
@@ -226,7 +229,7 @@ impl SourceFinder {
 
     /// Adds the files at a URL. Several files are named by their paths below the folder they share.
     fn add_url(&mut self, url: &str) -> Result<Kind, Failure> {
-        let listed = UrlFile::list(url)?;
+        let listed = UrlFile::list(url, &self.downloads)?;
         let root = match listed.as_slice() {
             [_] => None,
             several => common_folder(several.iter().map(UrlFile::display)),

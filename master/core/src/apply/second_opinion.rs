@@ -206,8 +206,12 @@ fn refuted_subject<'o>(opinion: &'o Opinion, accepted: &RunReport) -> Option<&'o
 fn overrule(state: &mut State, job: JobId, opinion: &Opinion, subject: &str, witness: WorkerId) {
     let worker = opinion.worker;
     let age_ms = state.age_ms;
+    // A web server may answer each request differently, while the planner reads its own copy.
+    let is_on_web = subject.starts_with("http://") || subject.starts_with("https://");
+    let may_be_at_fault = !is_on_web || opinion.claim == Claim::Unreached;
     // A place may have been filled since, and a store may have come back.
-    let is_proven = state.is_registered(worker)
+    let is_proven = may_be_at_fault
+        && state.is_registered(worker)
         && (matches!(opinion.claim, Claim::Missing | Claim::Unusable)
             || state.health.note_missed(worker, &bounded(subject), age_ms));
     if is_proven {

@@ -18,7 +18,7 @@ use super::conditions::KnownConditions;
 use super::copy::Copier;
 use super::error::RemoteError;
 use super::location::{Location, Scheme};
-use super::page::Page;
+use super::page::{Page, WebClient};
 use super::secret_store::SecretStore;
 use super::settings::{Client, Settings, Source, no_retries};
 use super::throttle::Throttled;
@@ -116,6 +116,7 @@ pub(super) struct Clients {
     cache: Mutex<HashMap<ClientKey, Cached>>,
     /// Held while a client is made, which reads certificates. Cached ones do not wait for it.
     making: Mutex<()>,
+    web: WebClient,
     /// The networks that URLs may lead to.
     pub(super) networks: Networks,
     pub(super) reads_profiles: bool,
@@ -127,6 +128,7 @@ impl Clients {
         Self {
             cache: Mutex::default(),
             making: Mutex::default(),
+            web: WebClient::default(),
             networks,
             reads_profiles,
             breakers,
@@ -236,7 +238,7 @@ impl Clients {
     }
 
     fn make_for_web(&self, url: &str, breaker: Arc<Breaker>) -> Result<Store, RemoteError> {
-        let page = Page::new(url, &self.networks, breaker)?;
+        let page = self.web.page(url, &self.networks, breaker)?;
         let builder = HttpBuilder::new()
             .with_http_connector(page.clone())
             // A URL with `http://` is used as the user wrote it.

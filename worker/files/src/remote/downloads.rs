@@ -19,10 +19,13 @@ use vivat_shared::ids::JobId;
 use super::error::RemoteError;
 use super::location::Scheme;
 use super::object::{ObjectStat, RemoteObject};
-use super::page::{COUNTED, Probe, is_same_version};
+use super::page::{COUNTED, Probe};
 use super::spool::{Download, Spool, disk_error};
 use super::tries::retry_for;
 use super::waiting::Waiting;
+
+/// A sample is not worth a larger download.
+const SAMPLE_BYTES_MAX: u64 = 16 << 20;
 
 /// A job, and how often it was retried. A retry fetches its files anew.
 type Run = (JobId, u32);
@@ -34,6 +37,17 @@ pub struct Downloads {
     runs: Arc<Mutex<HashMap<Run, Arc<Copies>>>>,
     make_directory: Arc<MakeDirectory>,
     run: Run,
+    purpose: Purpose,
+}
+
+/// Why files are listed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Read,
+    /// For their sizes alone. A file whose answer has a length is not downloaded.
+    Estimate,
+    /// For the names of their columns. A large download fails.
+    Sample,
 }
 
 struct Copies {
@@ -76,14 +90,21 @@ impl fmt::Debug for Downloads {
     }
 }
 
-/// The copies of a command line.
 impl Default for Downloads {
     fn default() -> Self {
-        Self::new(|_| Ok(std::env::temp_dir()))
+        Self::for_client(Purpose::Read)
     }
 }
 
 impl Downloads {
+    /// Returns the copies of a command line, which are in `TMPDIR`.
+    pub(crate) fn for_client(purpose: Purpose) -> Self {
+        Self {
+            purpose,
+            ..Self::new(|_| Ok(std::env::temp_dir()))
+        }
+    }
+
     /// Begins without copies. Each job for which it asks for a directory must be forgotten later.
     pub fn new(
         make_directory: impl Fn(JobId) -> io::Result<PathBuf> + Send + Sync + 'static,
@@ -92,6 +113,7 @@ impl Downloads {
             runs: Arc::default(),
             make_directory: Arc::new(make_directory),
             run: (JobId(0), 0),
+            purpose: Purpose::Read,
         }
     }
 
@@ -127,6 +149,15 @@ impl Downloads {
             Probe::Refused => (page.open().await?, false),
             Probe::Whole(body) => (*body, false),
         };
+        if self.purpose == Purpose::Estimate
+            && let Some(stat) = body.announced()
+        {
+            return Ok(Found {
+                has_ranges,
+                ..Found::from_stat(stat)
+            });
+        }
+
         let copies = self.copies()?;
         let cell = copies.cell(&page.url);
         let download = cell.get_or_try_init(|| copies.spool.keep(body)).await?;
@@ -151,8 +182,12 @@ impl Downloads {
             return Ok(copies.clone());
         }
         let directory = (self.make_directory)(self.run.0).map_err(|error| disk_error(&error))?;
+        let bytes_max = match self.purpose {
+            Purpose::Read | Purpose::Estimate => u64::MAX,
+            Purpose::Sample => SAMPLE_BYTES_MAX,
+        };
         let copies = Arc::new(Copies {
-            spool: Spool::new(directory),
+            spool: Spool::new(directory, bytes_max),
             by_url: Mutex::default(),
         });
         Ok(self.runs.lock().entry(self.run).or_insert(copies).clone())
@@ -216,7 +251,7 @@ impl DownloadedFile {
         }
         let is_same = match self.crc32c {
             Some(crc32c) => crc32c == download.crc32c,
-            None => is_same_version(&self.planned.version, &download.stat.version),
+            None => self.planned.version == download.stat.version,
         };
         if is_same {
             Ok(download)

@@ -38,6 +38,12 @@ pub enum RemoteError {
         /// What the store said.
         detail: String,
     },
+    /// This machine cannot keep a copy of the file. Another worker may have room.
+    #[error("{detail}")]
+    LocalDisk {
+        /// What the disk said.
+        detail: String,
+    },
     /// A condition of the request does not hold: another writer was first.
     #[error("another writer was first")]
     Taken,
@@ -297,7 +303,9 @@ impl RemoteError {
         let path = display.to_owned();
         match self {
             Self::NotFound => FailureCause::InputNotFound { path },
-            Self::Temporary { detail } => FailureCause::InputUnreachable { path, detail },
+            Self::Temporary { detail } | Self::LocalDisk { detail } => {
+                FailureCause::InputUnreachable { path, detail }
+            }
             Self::Closed { detail } => FailureCause::Refused {
                 detail: format!("{path}: {detail}"),
             },
@@ -332,9 +340,9 @@ impl From<RemoteError> for InputError {
     fn from(error: RemoteError) -> Self {
         match error {
             RemoteError::NotFound => Self::Io(io::ErrorKind::NotFound.into()),
-            RemoteError::Temporary { detail } | RemoteError::Closed { detail } => {
-                Self::Unreachable { detail }
-            }
+            RemoteError::Temporary { detail }
+            | RemoteError::Closed { detail }
+            | RemoteError::LocalDisk { detail } => Self::Unreachable { detail },
             RemoteError::Denied { .. }
             | RemoteError::Refused { .. }
             | RemoteError::Taken

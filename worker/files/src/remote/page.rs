@@ -3,7 +3,7 @@
 //! No `HEAD` is sent. Servers that make their answers on demand reply to it with any length, and a
 //! signed URL may allow only `GET`.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use object_store::ClientOptions;
@@ -52,19 +52,34 @@ pub(super) enum Probe {
 /// An answer with a whole file, before it is read.
 pub(super) struct Body(Response);
 
-impl Page {
-    pub(super) fn new(
+/// The client that all pages share, because making one reads all certificates.
+#[derive(Debug, Default)]
+pub(super) struct WebClient(OnceLock<reqwest::Client>);
+
+impl WebClient {
+    /// Returns the page at a URL. The networks must be the same in each call.
+    pub(super) fn page(
+        &self,
         url: &str,
         open: &Networks,
         breaker: Arc<Breaker>,
-    ) -> Result<Self, RemoteError> {
-        Ok(Self {
+    ) -> Result<Page, RemoteError> {
+        let client = if let Some(client) = self.0.get() {
+            client
+        } else {
+            let made =
+                client(READ_TIMEOUT, open).map_err(|error| RemoteError::of_request(&error))?;
+            self.0.get_or_init(|| made)
+        };
+        Ok(Page {
             url: url.to_owned(),
-            client: client(READ_TIMEOUT, open).map_err(|error| RemoteError::of_request(&error))?,
+            client: client.clone(),
             breaker,
         })
     }
+}
 
+impl Page {
     /// Requests the first byte.
     pub(super) async fn probe(&self) -> Result<Probe, RemoteError> {
         let request = self.client.get(&self.url).header(RANGE, "bytes=0-0");
@@ -112,6 +127,10 @@ impl Body {
         if !answer.status().is_success() {
             return Err(RemoteError::from_status(answer.status().as_u16()));
         }
+        if answer.status() == StatusCode::ACCEPTED {
+            let detail = "the server does not have it ready (202 Accepted)".to_owned();
+            return Err(RemoteError::Temporary { detail });
+        }
         if is_partial(&answer) && !has_all_bytes(&answer) {
             let detail = "the server sends only a part of it, although all was requested";
             return Err(RemoteError::Refused {
@@ -142,9 +161,14 @@ impl Body {
             return version(answer);
         }
         let version = header(answer, &ETAG).or_else(|| header(answer, &LAST_MODIFIED));
-        // An empty version tells `--reuse` that it cannot know whether the file has changed.
-        version.map_or_else(String::new, |version| {
-            format!("{COUNTED}{}", version.trim_matches('"'))
+        format!("{COUNTED}{}", version.unwrap_or_default().trim_matches('"'))
+    }
+
+    /// Returns the size and version that the answer announces, if it has a length.
+    pub(super) fn announced(&self) -> Option<ObjectStat> {
+        Some(ObjectStat {
+            bytes: self.0.content_length()?,
+            version: self.version(),
         })
     }
 
@@ -155,11 +179,6 @@ impl Body {
             Err(_elapsed) => Err(RemoteError::stalled()),
         }
     }
-}
-
-/// Returns true if two versions agree. Release 0.5.0 stored a bare prefix for no version.
-pub(crate) fn is_same_version(stored: &str, found: &str) -> bool {
-    stored == found || stored == COUNTED && found.is_empty()
 }
 
 fn header<'a>(answer: &'a Response, name: &HeaderName) -> Option<&'a str> {

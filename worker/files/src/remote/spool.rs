@@ -15,13 +15,16 @@ use super::error::RemoteError;
 use super::object::ObjectStat;
 use super::page::Body;
 
-/// One body may take this much of the free space. An endless one must not fill the disk.
-const FREE_SPACE_PERCENT_MAX: u64 = 90;
+/// Downloads leave a tenth of the disk free, or this much if that is less. A body may be endless.
+const RESERVE_BYTES_MAX: u64 = 256 << 20;
+/// The free space is checked each time a spool file has grown by this much.
+const CHECK_BYTES: u64 = 1 << 20;
 
 /// The spool files of one job.
 #[derive(Debug)]
 pub(super) struct Spool {
     directory: PathBuf,
+    body_bytes_max: u64,
     /// The files that no download is writing to.
     idle: Mutex<Vec<SpoolFile>>,
 }
@@ -43,9 +46,10 @@ pub(super) struct Download {
 }
 
 impl Spool {
-    pub(super) fn new(directory: PathBuf) -> Self {
+    pub(super) fn new(directory: PathBuf, body_bytes_max: u64) -> Self {
         Self {
             directory,
+            body_bytes_max,
             idle: Mutex::default(),
         }
     }
@@ -56,19 +60,16 @@ impl Spool {
         let mut spool = idle
             .map_or_else(|| SpoolFile::new(&self.directory), Ok)
             .map_err(|error| disk_error(&error))?;
-        let bytes_max = rustix::fs::fstatvfs(&*spool.file)
-            .ok()
-            // Some file systems do not tell their size.
-            .filter(|disk| disk.f_blocks > 0)
-            .map_or(u64::MAX, |disk| {
-                disk.f_bavail.saturating_mul(disk.f_frsize) / 100 * FREE_SPACE_PERCENT_MAX
-            });
 
         let (mut bytes, mut crc32c) = (0, 0);
         while let Some(piece) = body.next_piece().await? {
             let offset = spool.end + bytes;
             bytes += piece.len() as u64;
-            if bytes > bytes_max {
+            if bytes > self.body_bytes_max {
+                return Err(disk_error(&io::ErrorKind::FileTooLarge.into()));
+            }
+            let is_check_due = offset / CHECK_BYTES != (spool.end + bytes) / CHECK_BYTES;
+            if is_check_due && spool.is_disk_full() {
                 return Err(disk_error(&io::ErrorKind::StorageFull.into()));
             }
             spool
@@ -106,6 +107,13 @@ impl SpoolFile {
             end: 0,
         })
     }
+
+    fn is_disk_full(&self) -> bool {
+        rustix::fs::fstatvfs(&*self.file).is_ok_and(|disk| {
+            let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / 10).min(RESERVE_BYTES_MAX);
+            disk.f_bavail.saturating_mul(disk.f_frsize) < reserve
+        })
+    }
 }
 
 impl Drop for SpoolFile {
@@ -132,5 +140,5 @@ pub(super) fn disk_error(error: &io::Error) -> RemoteError {
         "its server has no ranges or no stable version, and a copy cannot be kept in the worker's \
          directory, or in TMPDIR without a cluster: {error}"
     );
-    RemoteError::Refused { detail }
+    RemoteError::LocalDisk { detail }
 }

@@ -300,8 +300,12 @@ impl Earlier {
     }
 
     fn judge(&self, record: &mut Record, may_keep: bool, input: &Input, recipe: &Recipe) -> Reason {
-        let was = (&record.name, record.bytes, &record.version);
-        let is_same = was == (&input.name, input.file.bytes, &input.version);
+        let is_same = (&record.name, record.bytes) == (&input.name, input.file.bytes)
+            && input.has_version(&record.version);
+        if is_same {
+            // An older record gains the checksum.
+            record.version.clone_from(&input.version);
+        }
         if record.failure.is_some() {
             Reason::Failed
         } else if input.version.is_empty() || !is_same {

@@ -14,6 +14,9 @@ use crate::datasets::PlannedFile;
 use crate::results::{Recipe, Record};
 use crate::source::above_glob;
 
+/// Separates the version of a downloaded web file, which may hide a change, from its checksum.
+const CHECKSUM_MARK: &str = " crc32c=";
+
 /// An input, as the plan has found it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Input {
@@ -35,6 +38,20 @@ impl Input {
             name,
             version: String::new(),
             stamp: None,
+        }
+    }
+
+    /// Compares its version with that of a record. Checksums count only if both have one: the
+    /// records of release 0.5.0 and the inputs of a preview do not.
+    pub(super) fn has_version(&self, recorded: &str) -> bool {
+        match (
+            self.version.split_once(CHECKSUM_MARK),
+            recorded.split_once(CHECKSUM_MARK),
+        ) {
+            (Some((_, own)), Some((_, recorded))) => own == recorded,
+            (Some((own, _)), None) => own == recorded,
+            (None, Some((recorded, _))) => self.version == recorded,
+            (None, None) => self.version == recorded,
         }
     }
 
@@ -146,7 +163,12 @@ pub fn named_inputs(
                     modified_ns.to_string(),
                     stamp.or_else(|| Some(stamp_at(&file.path))),
                 ),
-                InputOrigin::Remote { version } => (name, version.clone(), None),
+                InputOrigin::Remote { version } => match file.sample {
+                    Some(crc32c) if !version.is_empty() => {
+                        (name, format!("{version}{CHECKSUM_MARK}{crc32c:08x}"), None)
+                    }
+                    Some(_) | None => (name, version.clone(), None),
+                },
                 InputOrigin::Dataset { .. } => {
                     (blocks.name, format!("{:08x}", blocks.crc32c), None)
                 }

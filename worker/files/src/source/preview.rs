@@ -18,8 +18,8 @@ use super::remote::RemoteListing;
 use super::splits::{CutOptions, PlanWriter, divided};
 use super::urls;
 use crate::datasets::PlannedFile;
-use crate::remote::Stores;
 use crate::remote::off_runtime;
+use crate::remote::{Downloads, Purpose, Stores};
 use serde::Serialize;
 use vivat_shared::reading::{Reading, TableFormat};
 
@@ -120,7 +120,7 @@ async fn files_outside_the_cluster(
     let waiting = urls::waiting();
     off_runtime(move || {
         Ok(RemoteListing::new(
-            &Stores::for_client(),
+            &Stores::for_client().with_downloads(Downloads::for_client(Purpose::Estimate)),
             &pattern,
             &own,
             IfNone::Fail,

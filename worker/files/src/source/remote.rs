@@ -243,17 +243,10 @@ impl<'l> Listing<'l> {
     /// Returns true for an empty object that has others below its name. Not all tools mark the
     /// objects that they keep for folders.
     async fn is_folder(&self, found: &PlannedFile) -> Result<bool, FailureCause> {
-        let key = &self.location.key;
-        let may_be_folder = match self.location.scheme {
-            Scheme::Google | Scheme::Azure => true,
-            // Such objects are rare there, so a name like `a.csv` is worth no request.
-            Scheme::S3 => !key.rsplit('/').next().unwrap_or_default().contains('.'),
-            Scheme::Web => false,
-        };
-        if found.file.bytes > 0 || !may_be_folder {
+        if found.file.bytes > 0 || self.location.scheme == Scheme::Web {
             return Ok(false);
         }
-        match self.has_objects(key).await {
+        match self.has_objects(&self.location.key).await {
             // The credentials may allow reading objects but not listing them.
             Err(RemoteError::Denied { .. } | RemoteError::NotFound) => Ok(false),
             listed => listed.map_err(|error| error.of_input(&self.display)),

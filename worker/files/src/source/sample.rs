@@ -14,7 +14,7 @@ use super::delta::{ClientOpener, client_log};
 use super::list::list;
 use super::{list_remote, part_of, waiting};
 use crate::datasets::{self, PlannedFile};
-use crate::remote::{Stores, off_runtime};
+use crate::remote::{Downloads, Purpose, Stores, off_runtime};
 
 const FILES_MAX: usize = 8;
 
@@ -29,7 +29,8 @@ pub async fn sample_files(pattern: InputPattern) -> Result<Vec<WholeFile>, Failu
         if let Some(log) = client_log(&pattern, waiting.clone())? {
             return Ok(log);
         }
-        let stores = Arc::new(Stores::for_client());
+        let downloads = Downloads::for_client(Purpose::Sample);
+        let stores = Arc::new(Stores::for_client().with_downloads(downloads));
         let files = if is_url(&pattern.path) {
             list_remote(&stores, &pattern, &waiting)?
         } else {

@@ -13,7 +13,7 @@ use vivat_shared::job::{InputPattern, Visibility};
 use vivat_shared::threads;
 
 use super::remote::{RemoteOpener, list_remote};
-use crate::remote::{Stores, Waiting};
+use crate::remote::{Downloads, Stores, Waiting};
 
 /// Size of one piece.
 const PIECE_BYTES: usize = 512 * 1024;
@@ -42,8 +42,8 @@ impl UrlFile {
     /// # Errors
     ///
     /// Returns the cause with which a job would fail.
-    pub fn list(url: &str) -> Result<Vec<Self>, FailureCause> {
-        let stores = Arc::new(Stores::for_client());
+    pub fn list(url: &str, downloads: &Downloads) -> Result<Vec<Self>, FailureCause> {
+        let stores = Arc::new(Stores::for_client().with_downloads(downloads.clone()));
         let pattern = InputPattern {
             path: url.to_owned(),
             display: url.to_owned(),

@@ -88,6 +88,18 @@ pub(super) fn check_inputs(
                     return Err(attempt.engine_fault(error));
                 }
             }
+            // This worker's copy of a web file may differ from that of the plan.
+            InputOrigin::Remote { .. }
+                if terms.asks_others && file.sample.is_some() && file.bytes > 0 =>
+            {
+                if let Err(error) = read_first_byte(&whole())
+                    && (matches!(error.cause(), FailureCause::InputChanged { .. })
+                        && agreed_place(&terms, &error.cause()).is_none()
+                        || attempt.grant.requests.outage().is_some())
+                {
+                    return Err(attempt.engine_fault(error));
+                }
+            }
             InputOrigin::Remote { .. } if terms.is_store_away && file.bytes > 0 => {
                 // The third part of `s3://lake/a` is its bucket, or its server.
                 if servers.insert(file.path.split('/').nth(2))

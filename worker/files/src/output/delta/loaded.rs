@@ -19,7 +19,6 @@ use vivat_shared::shown::{shown, thousands};
 use super::cut_off::{self, End, TAIL_BYTES, checksum};
 use super::ledger::{Chain, Ledger, LoadedFile, Marks, OVERWRITE, Source};
 use super::places::{Reload, plain_url, real_place, source_key, text};
-use crate::remote::is_same_version;
 
 /// How much of its local inputs a plan reads for their checksums. That takes a few seconds.
 const CHECKSUM_BYTES_MAX: u64 = 4 << 30;
@@ -118,7 +117,12 @@ impl LoadedFiles {
             // An empty file waits for a later load, because its writer may only have begun.
             return Ok(!whole.is_empty());
         };
-        if before.bytes == now.bytes && is_same_version(&before.version, &now.version) {
+        // Only a downloaded file has its checksum already. Its version proves nothing.
+        let is_same = match (before.crc32c, now.crc32c) {
+            (Some(loaded), Some(downloaded)) => loaded == downloaded,
+            _ => before.version == now.version,
+        };
+        if before.bytes == now.bytes && is_same {
             self.counts.loaded += 1;
             return Ok(false);
         }
@@ -133,7 +137,8 @@ impl LoadedFiles {
                 self.counts.loaded += 1;
                 return Ok(false);
             }
-            if let Some(offset) = cut_off::resume_at(whole, before.bytes, crc32c)?
+            if !is_url(&now.path)
+                && let Some(offset) = cut_off::resume_at(whole, before.bytes, crc32c)?
                 && let Some((_, source)) = &mut self.source
             {
                 source.resumed.insert(whole.file.path.clone(), offset);
@@ -214,6 +219,7 @@ impl LoadedFiles {
 
         if !self.overwrites
             && self.reloads.is_empty()
+            && !is_url(&now.path)
             && let Some(old) = self.moved_from(&now)
         {
             let problem = format!(
@@ -389,6 +395,7 @@ impl LoadedFiles {
             path,
             bytes: file.bytes,
             version,
+            crc32c: file.sample.filter(|_| file.origin.is_remote()),
             ..LoadedFile::default()
         })
     }
