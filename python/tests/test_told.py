@@ -108,6 +108,16 @@ def test_put_replaces_a_dataset_with_what_a_secret_opens(
     cluster.remove("replaced")
 
 
+def test_pipe_that_replaces_a_table_keeps_its_format(cluster: vivat.Cluster) -> None:
+    Path("table.csv").write_text("name\nAnn\n")
+    cluster.put("piped", "table.csv")
+    access = [f"--cluster={cluster.address}", f"--identity={cluster.identity}"]
+    put = [binary(), "data", "put", "piped", "-", "--overwrite", *access]
+    subprocess.run(put, input=b"name\nBo\n", check=True)
+    assert cluster.sql("from 'vivat://piped'").records() == [{"name": "Bo"}]
+    cluster.remove("piped")
+
+
 def test_only_who_may_change_a_dataset_replaces_it(cluster: vivat.Cluster) -> None:
     authority = Path(str(cluster.identity)).with_name("authority.pem")
     for name in ("ann", "bob", "eve"):

@@ -34,10 +34,20 @@ const TICK: Duration = Duration::from_millis(100);
 const ABANDON_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs the command.
-pub async fn put(app: &App, args: PutArgs) -> Result<(), Failure> {
+pub async fn put(app: &App, mut args: PutArgs) -> Result<(), Failure> {
     check_name("NAME", &args.name)?;
     let typed = args.sources.clone();
     let sources = tokio::task::spawn_blocking(move || sources::find(&typed)).await??;
+    // A pipe has no suffix. As text, the header of a table would become a row.
+    if args.overwrite && args.format.is_none() && sources.bytes().is_none() {
+        args.format = app
+            .client()?
+            .list_datasets()
+            .await?
+            .iter()
+            .find(|former| former.sealed && former.name == args.name)
+            .map(|former| former.format);
+    }
     put_sources(app, args, sources, None).await
 }
 

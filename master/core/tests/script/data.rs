@@ -84,7 +84,7 @@ impl Runner {
             },
             _ => return None,
         };
-        Some(command.into())
+        Some(with_overwrite(command, words).into())
     }
 
     /// Returns a block as the directory has it. If it has none, the result matches no block.
@@ -169,4 +169,18 @@ fn blocks_of(
             build::block(id, words.value(bytes), &workers)
         })
         .collect()
+}
+
+/// Lets `open-dataset` and `seal` replace a dataset, if their line has the word `overwrite`.
+fn with_overwrite(command: DataCommand, words: &Words<'_>) -> DataCommand {
+    if !words.has("overwrite") {
+        return command;
+    }
+    if let DataCommand::OpenDataset { key, spec } = command {
+        DataCommand::OpenReplacement { key, spec }
+    } else if let DataCommand::SealDataset { dataset, seal } = command {
+        DataCommand::SealReplacement { dataset, seal }
+    } else {
+        command
+    }
 }
