@@ -120,7 +120,7 @@ pub struct SqlArgs {
     #[arg(long, conflicts_with = "output_format")]
     pub overwrite_schema: bool,
     /// Let --reload remove no row or more than it adds, `vacuum` go below the retention, and
-    /// `restore` do without a lost list of loaded files
+    /// `restore` do without a lost ledger
     #[arg(long)]
     pub yes: bool,
     /// Promise that only one job writes the Delta table at a time, where its place cannot ensure it
