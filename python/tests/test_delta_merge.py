@@ -61,7 +61,7 @@ def test_changes_in_one_of_twenty_files_rewrite_that_file_and_open_no_other() ->
     for file in others:
         Path(f"{file}.hidden").rename(file)
 
-    assert "adds 0 rows, replaces 1,000, and removes 0" in said
+    assert "adds 0 rows, replaces 1000, and removes 0" in said
     assert before & files() == set(others) and len(others) == 19
     assert rows() == [(n, int(n in range(6_000, 8_000, 2))) for n in range(40_000)]
 

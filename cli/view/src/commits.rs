@@ -4,7 +4,6 @@ use vivat_shared::details::{
     AddedColumn, Details, DroppedPartitions, ExtraColumn, StaleLedger, StaleReason, TableCommit,
     UnstoredColumn,
 };
-use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView};
 
 use crate::details::Remark;
@@ -61,10 +60,9 @@ fn commit_text(commit: TableCommit) -> String {
     };
     if let Some(replaced) = commit.replaced_rows {
         return format!(
-            "version {version} adds {}, replaces {}, and removes {}",
+            "version {version} adds {}, replaces {replaced}, and removes {}",
             counted(commit.added_rows.saturating_sub(replaced), "row"),
-            thousands(replaced),
-            thousands(commit.removed_rows.saturating_sub(replaced)),
+            commit.removed_rows.saturating_sub(replaced),
         );
     }
     let [removed, added] =
