@@ -220,7 +220,7 @@ def write_original() -> None:
 def change_original(words: list[str], call: str) -> None:
     """Changes copies of that table with `vivat sql`, and with a call of deltalake.
 
-    Vivat's worker has 1 GiB, and runs before the clock.
+    The cluster's worker has 1 GiB, and runs before the clock.
     """
     import duckdb
     from deltalake import DeltaTable
@@ -234,7 +234,10 @@ def change_original(words: list[str], call: str) -> None:
         script = f"import {modules}; deltalake.DeltaTable('lake').{call}"
         return usage(partial(subprocess.check_call, [sys.executable, "-c", script]))
 
-    sides = {"deltalake": in_python, "Vivat": in_cluster}
+    def alone() -> Usage:
+        return usage(partial(vivat, "sql", *words))
+
+    sides = {"deltalake": in_python, "Vivat": alone, "Vivat on a cluster": in_cluster}
     runs: dict[str, list[Usage]] = {name: [] for name in sides}
     sizes, answers = {}, set()
     for _ in range(RUNS):

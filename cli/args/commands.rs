@@ -51,8 +51,8 @@ pub struct CommandArgs {
     /// Files and directories that commands may read, in addition to the system's programs
     #[arg(long, value_name = "PATH,...", value_delimiter = ',')]
     pub command_reads: Vec<PathBuf>,
-    /// Maximum memory of one command and its processes [default: three quarters of the machine's
-    /// or control group's memory, divided by the slots]
+    /// Memory of one command and its processes [default: 3/4 of the machine's or control group's,
+    /// divided by the slots]
     #[arg(long, value_name = "BYTES")]
     pub command_memory: Option<ByteSize>,
     /// What tasks may ask for with --needs, beside a core for each slot: gpu=2

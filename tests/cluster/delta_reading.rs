@@ -61,7 +61,7 @@ fn commit(table: &Path, version: u64, actions: &[Value]) {
 /// have a dropped column with the name that the table now gives to another.
 fn write_table(folder: &Path) {
     let table = folder.join("t");
-    fs::create_dir_all(table.join("_delta_log")).expect("the test owns it");
+    fs::create_dir_all(&table).expect("the test owns it");
     for (name, first) in [
         (DATA_FILES[0], 0),
         (DATA_FILES[1], 10),
@@ -74,6 +74,8 @@ fn write_table(folder: &Path) {
         let written = vivat(folder, None, &["sql", &query]);
         assert!(written.status.success(), "{}", describe(&written));
     }
+    // The log comes last, because a query writes no Parquet file into a table.
+    fs::create_dir(table.join("_delta_log")).expect("the test owns it");
     fs::write(table.join(VECTOR_FILE), STORED_VECTOR).expect("the test owns it");
 
     let user = json!({"type": "struct", "fields": [field("name", "c3", 4, &json!("string"))]});
