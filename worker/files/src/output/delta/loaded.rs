@@ -137,8 +137,7 @@ impl LoadedFiles {
                 self.counts.loaded += 1;
                 return Ok(false);
             }
-            if !is_url(&now.path)
-                && let Some(offset) = cut_off::resume_at(whole, before.bytes, crc32c)?
+            if let Some(offset) = cut_off::resume_at(whole, before.bytes, crc32c)?
                 && let Some((_, source)) = &mut self.source
             {
                 source.resumed.insert(whole.file.path.clone(), offset);
