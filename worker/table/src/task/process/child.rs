@@ -25,8 +25,10 @@ use crate::task::program::{Definition, Sql};
 
 /// Filling the memory of a slot takes several times as long.
 const REPORT_INTERVAL: Duration = Duration::from_millis(15);
-/// The time for planning, without that for reading files. Constants are computed in it.
-const PLANNING_TIME_MAX: Duration = Duration::from_secs(30);
+/// The processor time for planning, without that for reading files. Constants are computed in it.
+const PLANNING_CPU_TIME_MAX: Duration = Duration::from_secs(30);
+/// A plan that hangs uses no processor. One on a busy machine may get only a small share of it.
+const PLANNING_WALL_TIME_MAX: Duration = Duration::from_secs(600);
 /// The worker holds one piece of the output at a time.
 const PIECE_BYTES_MAX: usize = 1 << 20;
 /// Huge pages save most page faults, but a process then holds tens of MiB that it does not use.
@@ -90,6 +92,7 @@ fn supervise(
         .spawn(move || drop(sender.send(attempt(&query, order, own_channel, own_progress))))?;
 
     let (mut reported, mut since) = (None, Instant::now());
+    let mut cpu_time_before = cpu::used_by_process();
     loop {
         match ended.recv_timeout(REPORT_INTERVAL) {
             Ok(ended) => return Ok(ended),
@@ -117,15 +120,45 @@ fn supervise(
         if reported.replace(activity) != Some(activity) {
             channel.with(|socket| wire::send(socket, &Event::Busy(activity)))?;
             since = Instant::now();
+            cpu_time_before = cpu::used_by_process();
         }
-        if activity.consumer == Consumer::Planning && since.elapsed() > PLANNING_TIME_MAX {
-            let seconds = PLANNING_TIME_MAX.as_secs();
+        if activity.consumer == Consumer::Planning {
+            let spent = PlanningTime {
+                cpu: cpu::used_by_process().saturating_sub(cpu_time_before),
+                wall: since.elapsed(),
+            };
+            if let Err(error) = spent.check() {
+                return Ok(Err(error));
+            }
+        }
+    }
+}
+
+struct PlanningTime {
+    cpu: Duration,
+    wall: Duration,
+}
+
+impl PlanningTime {
+    /// Blames the query for too much processor time. A long wait fails only the attempt.
+    fn check(&self) -> Result<(), EngineError> {
+        if self.cpu > PLANNING_CPU_TIME_MAX {
             let problem = format!(
-                "planning takes more than {seconds} s: {}",
+                "planning takes more than {} s of processor time: {}",
+                PLANNING_CPU_TIME_MAX.as_secs(),
                 Consumer::Planning.advice()
             );
-            return Ok(Err(SqlError::new(&problem).into()));
+            return Err(SqlError::new(&problem).into());
         }
+        if self.wall > PLANNING_WALL_TIME_MAX {
+            return Err(failed(format!(
+                "planning has not ended after {} s, with {} s of processor time: check the load \
+                 of the worker's machine",
+                PLANNING_WALL_TIME_MAX.as_secs(),
+                self.cpu.as_secs()
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -274,5 +307,23 @@ impl Write for Channel {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn planning_may_wait_for_a_busy_machine_but_not_for_ever() {
+        let check = |cpu_s, wall_s| {
+            let [cpu, wall] = [cpu_s, wall_s].map(Duration::from_secs);
+            PlanningTime { cpu, wall }
+                .check()
+                .map_err(|error| format!("{error:?}"))
+        };
+        assert_eq!(check(29, 500), Ok(()));
+        assert!(check(31, 31).unwrap_err().contains("more than 30 s"));
+        assert!(check(0, 601).unwrap_err().contains("after 600 s"));
     }
 }
