@@ -130,7 +130,7 @@ pub(super) fn chained(replaced: &Plan, partitions: Vec<(Plan, usize)>) -> Plan {
 
 /// Returns an operator with the batches that were `taken` from a stream, and then its `rest`. It
 /// can run only once.
-pub(super) fn resumed(
+pub(crate) fn resumed(
     replaced: &Plan,
     taken: Vec<RecordBatch>,
     rest: impl Stream<Item = Result<RecordBatch>> + Send + 'static,

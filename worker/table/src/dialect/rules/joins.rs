@@ -13,13 +13,12 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, Result};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::joins::{
-    CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode,
-};
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, PartitionMode};
 use datafusion::physical_plan::{
     ExecutionPlan, ExecutionPlanProperties, StatisticsArgs, StatisticsContext,
 };
 
+use crate::choices::range_join::nested_loop;
 use crate::trees::RewriteTree;
 use crate::tuning::Tuning;
 
@@ -42,7 +41,7 @@ pub(crate) fn sides(plan: &Plan) -> Option<Sides> {
             return Some(Sides::Together);
         }
         (*join.partition_mode() != PartitionMode::Partitioned).then_some(*join.join_type())?
-    } else if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
+    } else if let Some(join) = nested_loop(plan) {
         *join.join_type()
     } else {
         plan.is::<CrossJoinExec>().then_some(JoinType::Inner)?

@@ -1,0 +1,214 @@
+//! Joins by inequalities through an index, where DataFusion would test every pair of rows.
+//!
+//! ```text
+//! NestedLoopJoinExec: x >= low and x < high   =>   RangeJoinExec: the same
+//! ```
+//!
+//! `bounds` finds the inequalities of the condition, `keys` turns their operands into integers,
+//! and `index` searches those. `sides` reads the inputs, and `probe` makes the result.
+//!
+//! A hash join over bins would need no operator. But it needs a width that suits all intervals,
+//! and serves neither open ends nor a single inequality.
+
+mod bounds;
+mod index;
+mod keys;
+mod probe;
+mod sides;
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{JoinType, Result};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+use datafusion::physical_expr::AcrossPartitions;
+use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
+use datafusion::physical_plan::joins::NestedLoopJoinExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, EmptyRecordBatchStream, ExecutionPlan, Partitioning,
+    PhysicalExpr, PlanProperties,
+};
+use futures_util::{TryStreamExt, stream};
+
+use self::bounds::Condition;
+use super::{Chooser, Rule, label};
+use crate::dialect::rules::joins::estimated_rows;
+use crate::trees::{RewritePlan, RewriteTree};
+
+type Plan = Arc<dyn ExecutionPlan>;
+type ExprRef = Arc<dyn PhysicalExpr>;
+
+/// The positions of the sides in arrays of two.
+const LEFT: usize = 0;
+const RIGHT: usize = 1;
+/// With so few rows on the left side, the nested loop is faster.
+const LOOPED_ROWS_MAX: usize = 8;
+/// A left side of fewer rows costs little to broadcast.
+const SWAPPED_ROWS_MIN: u64 = 10_000;
+
+/// Makes the smaller side of each join without keys its left one, which all tasks read. DataFusion
+/// does so only if it knows both sizes, and it knows none of `range()` or `unnest`.
+pub(crate) fn broadcast_smaller_side(plan: LogicalPlan, chooser: &Chooser) -> Result<LogicalPlan> {
+    if !chooser.is_on(Rule::RangeIndex) {
+        return Ok(plan);
+    }
+    let swapped = plan.rewrite_up_with_subqueries(|plan| {
+        let LogicalPlan::Join(join) = &plan else {
+            return Ok(Transformed::no(plan));
+        };
+        let has_mark = matches!(join.join_type, JoinType::LeftMark | JoinType::RightMark);
+        if !join.on.is_empty() || join.filter.is_none() || join.null_aware || has_mark {
+            return Ok(Transformed::no(plan));
+        }
+        let [left, right] = [&join.left, &join.right].map(|side| chooser.estimate(side).rows());
+        if left / 2 <= right || !chooser.accepts(Rule::RangeIndex, left >= SWAPPED_ROWS_MIN) {
+            return Ok(Transformed::no(plan));
+        }
+        let what = format!("{} is the smaller side", label(&join.right));
+        chooser.note(Rule::RangeIndex, &what, right);
+
+        let columns = join.schema.iter().map(Expr::from).collect();
+        let mut join = join.clone();
+        std::mem::swap(&mut join.left, &mut join.right);
+        join.join_type = join.join_type.swap();
+        let join = Arc::new(LogicalPlan::Join(join).recompute_schema()?);
+        let as_before = Projection::try_new(columns, join)?;
+        Ok(Transformed::yes(LogicalPlan::Projection(as_before)))
+    });
+    Ok(swapped?.data)
+}
+
+/// Replaces each nested loop whose condition has an inequality between its sides.
+pub(crate) fn replace_nested_loops(plan: Plan, chooser: &Chooser) -> Result<Plan> {
+    if !chooser.is_on(Rule::RangeIndex) {
+        return Ok(plan);
+    }
+    let replaced = plan.rewrite_up(|plan| {
+        let filter = nested_loop(&plan).and_then(NestedLoopJoinExec::filter);
+        let Some(condition) = filter.and_then(Condition::from_filter) else {
+            return Ok(Transformed::no(plan));
+        };
+        if let Some(rows) = estimated_rows(plan.children()[LEFT]) {
+            let what = "a join searches an index of its smaller side";
+            chooser.note(Rule::RangeIndex, what, rows);
+        }
+        let join: Plan = Arc::new(RangeJoinExec {
+            replaced: plan,
+            condition: Arc::new(condition),
+            always_indexes: chooser.accepts(Rule::RangeIndex, false),
+        });
+        Ok(Transformed::yes(join))
+    });
+    Ok(replaced?.data)
+}
+
+/// Returns the operator if it is a nested loop, or the nested loop that it has replaced.
+pub(crate) fn nested_loop(plan: &Plan) -> Option<&NestedLoopJoinExec> {
+    match plan.downcast_ref::<RangeJoinExec>() {
+        Some(join) => Some(join.nested_loop()),
+        None => plan.downcast_ref(),
+    }
+}
+
+#[derive(Debug, Clone)]
+struct RangeJoinExec {
+    /// The operator whose work it does.
+    replaced: Plan,
+    condition: Arc<Condition>,
+    /// Even a few rows get an index, so that tests reach it.
+    always_indexes: bool,
+}
+
+impl RangeJoinExec {
+    fn nested_loop(&self) -> &NestedLoopJoinExec {
+        self.replaced
+            .downcast_ref()
+            .expect("only nested loops are replaced")
+    }
+
+    fn nested_loop_over(&self, children: Vec<Plan>) -> Result<Plan> {
+        let recompute = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
+        self.replaced.clone().replace_children(children, recompute)
+    }
+
+    /// Returns true if later operators may rely on which partition a row is in. A task has several
+    /// only if it runs a whole query, and the right side is a union.
+    fn must_keep_partitions(&self) -> bool {
+        let properties = self.properties();
+        let has_own_constants = properties
+            .eq_properties
+            .constants()
+            .iter()
+            .any(|constant| constant.across_partitions == AcrossPartitions::Heterogeneous);
+        properties.partitioning.partition_count() > 1
+            && (has_own_constants || matches!(properties.partitioning, Partitioning::Hash(..)))
+    }
+}
+
+impl DisplayAs for RangeJoinExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let join = self.nested_loop();
+        write!(
+            f,
+            "{}: join_type={:?}, bounds={}, filter={}",
+            self.name(),
+            join.join_type(),
+            self.condition.bounds.len(),
+            self.condition.filter.expression(),
+        )?;
+        match join.projection() {
+            Some(columns) => write!(f, ", projection={columns:?}"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl ExecutionPlan for RangeJoinExec {
+    fn name(&self) -> &str {
+        "RangeJoinExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.replaced.properties()
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        self.replaced.children()
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
+        Ok(Arc::new(Self {
+            replaced: self.nested_loop_over(children)?,
+            ..Self::clone(&self)
+        }))
+    }
+
+    fn apply_expressions(
+        &self,
+        visit: &mut dyn FnMut(&ExprRef) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        self.replaced.apply_expressions(visit)
+    }
+
+    fn execute(
+        &self,
+        partition: usize,
+        task: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        if self.must_keep_partitions() {
+            return self.replaced.execute(partition, task);
+        }
+        // The left side can be read only once, so the first partition does the work of all.
+        if partition > 0 {
+            return Ok(Box::pin(EmptyRecordBatchStream::new(self.schema())));
+        }
+        let batches = stream::once(sides::join(self.clone(), task)).try_flatten();
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            self.schema(),
+            batches,
+        )))
+    }
+}
