@@ -69,6 +69,8 @@ def test_training_tells_the_error_of_the_model_that_it_keeps() -> None:
         ("sum(a) / sum(b)", "in `sum(a) / sum(b)`: write the divisor as nullif(sum(b), 0)"),
         ("a / 2, 1.0 * a / b, a / nullif(b, 0), mod(a, b)", "in `mod(a, b)`: "),
         ("b // a, a % (b + b)", "in `b // a` or `a % (b + b)`: "),
+        ("a // 0", "in `a // 0`: correct the divisor"),
+        ("a % 0, a % b", "each divisor like nullif(b, 0)"),
         ("interval 1 day / b", "nullif(b, 0)"),
     ],
 )

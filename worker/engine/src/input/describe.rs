@@ -301,6 +301,9 @@ pub(super) fn find_format(
     reading: &Reading,
     result: Option<ResultKind>,
 ) -> Result<(Option<TableFormat>, Option<u8>), InputError> {
+    if !reading.no_header && recognize::is_named_table(file) {
+        recognize::refuse_web_page(file, front).map_err(InputError::Problem)?;
+    }
     let may_be_other =
         reading.delimiter.is_none() && !reading.no_header && result != Some(ResultKind::Table);
     if let Some(table) = recognize::format_of(front).filter(|_| may_be_other) {

@@ -405,7 +405,7 @@ fn layers(
         let table = Opened::new(reader)?.into_table(&(0..u64::MAX), options.reading)?;
         return Ok((Box::new(table), Lead::default()));
     }
-    let (mut text, _) = unpacked(reader, name_of(planned), bytes)?;
+    let (mut text, compressions) = unpacked(reader, name_of(planned), bytes)?;
     let has_lines = match options.format {
         InputFormat::Text | InputFormat::Csv => true,
         InputFormat::WholeFile => false,
@@ -413,6 +413,9 @@ fn layers(
         InputFormat::Fixed(_) => return Ok((Box::new(text), Lead::default())),
     };
     if has_lines {
+        if !compressions.is_empty() {
+            typed::refuse_compressed(text.front())?;
+        }
         text::refuse_foreign(text.front()).map_err(InputError::Problem)?;
     }
     // A whole file may be an image, so it is converted only if the user names an encoding.
@@ -467,6 +470,10 @@ fn as_csv(
     planned: &InputFile,
     reading: &Reading,
 ) -> Result<(Box<dyn InputReader>, Lead), InputError> {
+    // Without a header, the first row may well begin with a page.
+    if !reading.no_header {
+        recognize::refuse_web_page(planned, table.front()).map_err(InputError::Problem)?;
+    }
     if reading.table != TableFormat::Csv {
         let rows = of_lines(Box::new(table), planned, reading, 0)?;
         return Ok((Box::new(rows), Lead::default()));

@@ -1,9 +1,11 @@
 //! Recognizes tables that are not CSV by their first lines.
 
 use vivat_mapreduce::BYTE_ORDER_MARK;
+use vivat_shared::attempt::InputFile;
 use vivat_shared::reading::{Layout, Reading, TableFormat};
 
-use super::json;
+use super::{is_on_web, json, name_of};
+use crate::compression::Compression;
 use crate::error::InputProblem;
 use crate::log::LogKind;
 
@@ -41,6 +43,60 @@ pub(super) fn refuse_others(front: &[u8], reading: &Reading) -> Result<(), Input
         Some(Layout::Csv | Layout::Typed(_)) | None => return Ok(()),
     };
     Err(InputProblem::Foreign { what, advice })
+}
+
+/// Returns true if a URL asks for a table, like `/sales.csv.gz` or `/export?format=csv`.
+pub(super) fn is_named_table(file: &InputFile) -> bool {
+    const FORMATS: [&str; 9] = [
+        "csv", "tsv", "json", "jsonl", "ndjson", "log", "parquet", "arrow", "feather",
+    ];
+    let suffix = Compression::strip_suffix(name_of(file)).rsplit_once('.');
+    let parameters = file.path.split(['?', '&', '#']).skip(1);
+    parameters
+        .filter_map(|parameter| parameter.split_once('='))
+        .filter(|(name, _)| name.to_ascii_lowercase().ends_with("format") || *name == "output")
+        .chain(suffix)
+        .any(|(_, word)| FORMATS.contains(&word.to_ascii_lowercase().as_str()))
+}
+
+/// Returns an error if a web server has sent HTML. Login pages often come with the status 200.
+pub(super) fn refuse_web_page(file: &InputFile, front: &[u8]) -> Result<(), InputProblem> {
+    if is_on_web(file) && begins_html(front) {
+        return Err(InputProblem::Foreign {
+            what: "an HTML page, and no table",
+            advice: "the server may want a login, so use a direct or signed link to the file; \
+                     --format text reads the lines of the page",
+        });
+    }
+    Ok(())
+}
+
+/// Returns true if the first tag after comments and an XML declaration begins a page.
+fn begins_html(front: &[u8]) -> bool {
+    const TAGS: [&str; 7] = [
+        "<!doctype html",
+        "<html",
+        "<head",
+        "<body",
+        "<meta",
+        "<script",
+        "<form",
+    ];
+    let text = String::from_utf8_lossy(front).to_ascii_lowercase();
+    let mut rest = text.trim_start_matches('\u{FEFF}').trim_start();
+    while let Some((_, after)) = [("<!--", "-->"), ("<?xml", "?>")]
+        .into_iter()
+        .find_map(|(open, close)| rest.strip_prefix(open)?.split_once(close))
+    {
+        rest = after.trim_start();
+    }
+    // Some tables name their columns like `<FORM>,<DATE>`.
+    TAGS.into_iter()
+        .filter_map(|tag| rest.strip_prefix(tag))
+        .any(|after| match after.strip_prefix('>') {
+            Some(content) => !content.starts_with([',', ';', '\t', '|']),
+            None => after.starts_with(char::is_whitespace),
+        })
 }
 
 #[cfg(test)]

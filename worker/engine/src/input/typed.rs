@@ -15,6 +15,7 @@ use super::layer::{Below, Layer, PeekedReader, Rewrite, unexpected};
 use super::reader::{InputError, InputReader};
 use super::row_groups::{self, RowGroup};
 use super::rows::header;
+use super::unpacked;
 use crate::error::InputProblem;
 use crate::scalar::ValueKind;
 
@@ -157,6 +158,18 @@ pub(super) fn binary_table(front: &[u8]) -> Option<(&'static str, &'static str)>
     }
 }
 
+/// Returns the error for a binary table inside a compression, which cannot be read at any offset.
+pub(super) fn refuse_compressed(unpacked_front: &[u8]) -> Result<(), InputError> {
+    let what = match typed_format(unpacked_front) {
+        Some(TableFormat::Parquet) => "a Parquet file that is compressed as a whole",
+        Some(TableFormat::Arrow) => "an Arrow file that is compressed as a whole",
+        Some(TableFormat::Csv | TableFormat::JsonLines | TableFormat::Log) | None => return Ok(()),
+    };
+    let advice = "decompress it first; if its server adds a Content-Encoding, turn that off, or \
+                  download it with `curl --compressed`";
+    Err(InputError::Problem(InputProblem::Foreign { what, advice }))
+}
+
 pub(super) struct Opened {
     below: Below,
     pub(super) file: TypedFile,
@@ -172,6 +185,11 @@ impl Opened {
                 "not a Parquet file or an Arrow file",
                 "leave out --format, or say what it is, like --format jsonl",
             ));
+            if let Ok((inner, compressions)) = unpacked(Box::new(reader), "", MAGIC_BYTES_MAX)
+                && !compressions.is_empty()
+            {
+                refuse_compressed(inner.front())?;
+            }
             return Err(foreign(what, advice));
         };
         let lacking = || foreign("a binary table", LACKS_TABLES);

@@ -136,6 +136,10 @@ impl Pass {
         // A footer proves the format, so the file need not be opened for its first bytes.
         if self.settings.expects_parquet(&piece.whole) {
             match parquet::inspect(&piece.whole, inspection) {
+                // The first bytes tell if a server has compressed it, or sent a login page.
+                Err(EngineError::BadInput { .. }) if piece.whole.file.origin.is_remote() => {
+                    piece.whole.format(&self.settings.reading(None, None))?;
+                }
                 Err(EngineError::BadInput { .. }) => {}
                 read => return Ok((Some(TableFormat::Parquet), read?)),
             }

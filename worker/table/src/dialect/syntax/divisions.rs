@@ -25,9 +25,9 @@ pub(super) fn explain(problem: &str, text: &str) -> String {
     for parsed in statements.unwrap_or_default() {
         let _ = walk::visit(&parsed.typed, &mut finder);
     }
-    let Some(first) = finder.found.first() else {
+    if finder.found.is_empty() {
         return format!("{problem}: divide by nullif(DIVISOR, 0) to get null there");
-    };
+    }
 
     let mut listed: Vec<String> = finder
         .found
@@ -38,6 +38,13 @@ pub(super) fn explain(problem: &str, text: &str) -> String {
     if finder.found.len() > LISTED_MAX {
         listed.push(format!("{} more", finder.found.len() - LISTED_MAX));
     }
+    // A constant 0 needs no guard, but another value.
+    let Some(first) = finder.found.iter().find(|found| !is_zero(&found.divisor)) else {
+        return format!(
+            "{problem} in {}: correct the divisor, or write null in its place",
+            listed.join(" or ")
+        );
+    };
     let is_typable =
         first.divisor.len() <= EXPRESSION_BYTES_MAX && !first.divisor.contains(char::is_control);
     let divisor = if is_typable {
