@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
-import subprocess
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
@@ -14,8 +12,7 @@ import pyarrow
 import pytest
 from deltalake import DeltaTable, write_deltalake
 from distant_store import Answer, DistantStore
-
-from vivat.command import binary
+from sql_command import sql_line
 
 URL = "s3://b/t"
 INTO = "--parts-format=delta --output=t"
@@ -37,12 +34,6 @@ def store(monkeypatch: pytest.MonkeyPatch) -> Iterator[DistantStore]:
         yield started
 
 
-def sql(line: str, code: int = 0) -> str:
-    ended = subprocess.run([binary(), "sql", *shlex.split(line)], capture_output=True, text=True)
-    assert ended.returncode == code, ended.stderr
-    return ended.stderr
-
-
 def column(name: str, store: DistantStore | None = None) -> list[Any]:
     """Returns the values as deltalake reads them, in the order of `n`."""
     for key, (data, _) in store.objects.items() if store else ():
@@ -55,7 +46,7 @@ def column(name: str, store: DistantStore | None = None) -> list[Any]:
 def race(store: DistantStore, rival: str, line: str, code: int = 0) -> str:
     """Runs the rival first, and hides its commit until the other job has planned."""
     before = set(store.objects)
-    sql(rival)
+    sql_line(rival)
     new = [key for key in store.objects if "_delta_log" in key and key not in before]
     hidden = {key: store.objects.pop(key) for key in new}
 
@@ -66,13 +57,13 @@ def race(store: DistantStore, rival: str, line: str, code: int = 0) -> str:
         return answer
 
     store.tamper = reveal
-    said = sql(line, code)
+    said = sql_line(line, code)
     assert new and not hidden
     return said
 
 
 def test_append_that_read_its_table_is_planned_again(store: DistantStore) -> None:
-    sql(f"'select 1 n' {INTO_STORE}")
+    sql_line(f"'select 1 n' {INTO_STORE}")
     line = f"\"select max(n) + 1 n from '{URL}'\" {INTO_STORE} --append"
     race(store, line, line)
     assert column("n", store) == [1, 2, 3]
@@ -89,7 +80,7 @@ def test_loads_at_once_lose_only_to_one_of_the_same_files(store: DistantStore) -
     race(store, load("a", 3), load("b", 4))
     line = load("a", 5)
     assert "another load has written it" in race(store, line, line, 4)
-    assert "1 new file, 2 loaded before" in sql(load("b", 6))
+    assert "1 new file, 2 loaded before" in sql_line(load("b", 6))
     assert column("n", store) == [1, 2, 3, 4, 5, 6]
 
 
@@ -101,7 +92,7 @@ def test_rewrite_loses_only_to_a_rival_that_touches_its_rows(store: DistantStore
         return f"\"delete from '{URL}' where {condition}\""
 
     optimize = f"\"optimize '{URL}'\""
-    sql(append(1, "a b"))
+    sql_line(append(1, "a b"))
     assert "removes 1 row" in race(store, append(2, "b"), delete("d = 'a b'"))
     assert "removes 1 row" in race(store, append(3, "b"), delete("n < 3"))
     assert "may match" in race(store, append(4, "b"), delete("n > 2"), 4)
@@ -115,15 +106,15 @@ def test_new_column_comes_with_its_first_value() -> None:
         Path(f"raw/{number}.jsonl").write_text(json.dumps({"n": number, **fields}) + "\n")
 
     arrive(1, user={"id": 1})
-    sql(f"{LOAD} --append")
+    sql_line(f"{LOAD} --append")
     table_id = DeltaTable("t").metadata().id
     arrive(2, user={"id": 2, "age": 30}, late=None, **{"Order Date": "2026-01-31 12:00:00"})
-    assert "--add-columns" in sql(f"{LOAD} --append", 2)
-    said = sql(f"{LOAD} --append --add-columns")
+    assert "--add-columns" in sql_line(f"{LOAD} --append", 2)
+    said = sql_line(f"{LOAD} --append --add-columns")
     assert "added the column `user.age` as bigint" in said
     assert "`late` is added to the table only" in said
     arrive(3, late=7)
-    sql(f"{LOAD} --append --add-columns")
+    sql_line(f"{LOAD} --append --add-columns")
 
     assert column("late") == [None, None, 7]
     assert column("user") == [{"id": 1, "age": None}, {"id": 2, "age": 30}, None]
@@ -133,29 +124,31 @@ def test_new_column_comes_with_its_first_value() -> None:
 
 def test_advised_change_of_a_type_keeps_rows_and_loaded_files() -> None:
     Path("raw/1.csv").write_text("n,price\n1,9.5\n")
-    sql(f"{LOAD} --append --partition-by=n")
+    sql_line(f"{LOAD} --append --partition-by=n")
     Path("raw/2.csv").write_text("n,price\n2,9.99\n")
-    line = sql(f"{LOAD} --append", 1).split("vivat sql ")[1].split("`")[0]
-    said = sql(line.replace("COLUMN", "price").replace("TYPE", "double").replace("TABLE", "t"))
+    line = sql_line(f"{LOAD} --append", 1).split("vivat sql ")[1].split("`")[0]
+    said = sql_line(line.replace("COLUMN", "price").replace("TYPE", "double").replace("TABLE", "t"))
     assert "no longer partitioned by `n`" in said and "forgets" not in said
-    assert "1 new file, 1 loaded before" in sql(f"{LOAD} --append")
+    assert "1 new file, 1 loaded before" in sql_line(f"{LOAD} --append")
     assert column("price") == [9.5, 9.99]
 
 
 def test_ledger_that_may_not_fit_is_named_even_by_a_quiet_job() -> None:
     for number in (1, 2):
         Path(f"raw/{number}.csv").write_text(f"n\n{number}\n")
-        assert sql(f"{LOAD} --append -q") == ""
+        assert sql_line(f"{LOAD} --append -q") == ""
     DeltaTable("t").restore(0)
-    assert "--reload FILE --replace-where CONDITION" in sql(f"{LOAD} --append -q")
-    assert "remove no row" in sql(f"{LOAD} --reload raw/2.csv --replace-where n=2", 2)
-    sql(f"{LOAD} --reload raw/2.csv --replace-where n=2 --yes")
-    assert "rows (2) than it adds (1)" in sql(f"{LOAD} --reload raw/2.csv --replace-where true", 2)
+    assert "--reload FILE --replace-where CONDITION" in sql_line(f"{LOAD} --append -q")
+    assert "remove no row" in sql_line(f"{LOAD} --reload raw/2.csv --replace-where n=2", 2)
+    sql_line(f"{LOAD} --reload raw/2.csv --replace-where n=2 --yes")
+    assert "rows (2) than it adds (1)" in sql_line(
+        f"{LOAD} --reload raw/2.csv --replace-where true", 2
+    )
     assert column("n") == [1, 2]
 
-    assert "delete from" in sql(f"\"from 't'\" {INTO} --overwrite -q")
-    assert "load once with --overwrite" in sql(f"{LOAD} --append -q")
-    sql(f"{LOAD} --overwrite")
+    assert "delete from" in sql_line(f"\"from 't'\" {INTO} --overwrite -q")
+    assert "load once with --overwrite" in sql_line(f"{LOAD} --append -q")
+    sql_line(f"{LOAD} --overwrite")
     assert column("n") == [1, 2]
 
 
@@ -180,7 +173,7 @@ def test_features_of_a_table_are_kept_or_refused_by_name(setting: str, feature: 
     Path(f"t/_delta_log/{0:020}.json").write_text("\n".join(map(json.dumps, first)))
 
     for version in (1, 2):
-        sql(f"'select unnest([1, 2, 3]) n' {INTO} --append")
+        sql_line(f"'select unnest([1, 2, 3]) n' {INTO} --append")
         assert actions(version)["add"]["baseRowId"] == 3 * (version - 1)
         assert actions(version)["commitInfo"]["inCommitTimestamp"] == future_ms + version
-    assert feature in sql("\"delete from 't' where n = 1\"", 4)
+    assert feature in sql_line("\"delete from 't' where n = 1\"", 4)

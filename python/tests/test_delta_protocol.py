@@ -11,7 +11,8 @@ import pyarrow as pa
 import pytest
 from deltalake import DeltaTable, write_deltalake
 from pyarrow import parquet
-from test_delta_vacuum import APPEND, LOG, TABLE, commit, let_days_pass, rows, sql, write
+from sql_command import sql
+from test_delta_vacuum import APPEND, LOG, TABLE, commit, let_days_pass, rows, write
 
 CONVERT = ["--output=lake", "--parts-format=delta", "--overwrite", "--overwrite-schema"]
 

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 from deltalake import CommitProperties, DeltaTable, Transaction
-from test_delta_vacuum import AT_ONCE, LOAD, TABLE, files, held, rows, sql, write
+from masters import started
+from sql_command import sql
+from test_delta_vacuum import AT_ONCE, LOAD, TABLE, files, held, rows, write
 
 import vivat
 
@@ -80,3 +82,20 @@ def test_restore_refuses_what_a_vacuum_is_about_to_delete() -> None:
     assert held("table-sweep kill 1", *AT_ONCE).wait(120) != 0
     assert "a vacuum is deleting" in sql(RESTORE, code=4).stderr
     assert "the newest is 1" in sql("restore 'lake' to version 2", code=2).stderr
+
+
+def test_retry_of_a_restore_that_has_committed_tells_what_it_did(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    Path("orders").write_text("table-sweep error once\n")
+    monkeypatch.setenv("VIVAT_FAILPOINTS", str(tmp_path / "orders"))
+    with started(tmp_path) as cluster:
+        first = cluster.run("sql", RESTORE, "--max-attempts=1", exit=None)
+        if first.returncode == 0 and not Path("orders.struck").exists():
+            pytest.skip("this binary has no failpoints")
+        assert first.returncode == 1, first.stderr
+        said = (
+            cluster.run("job", "retry", "job-1").stderr + cluster.run("job", "wait", "job-1").stderr
+        )
+    assert "has restored version 0" in said and "to version 1" in said, said
+    assert DeltaTable(TABLE).version() == 2

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import subprocess
 from datetime import date, datetime, timezone
 from decimal import Decimal
 from pathlib import Path
@@ -13,9 +12,9 @@ from typing import Any
 import pyarrow
 import pytest
 from deltalake import DeltaTable, QueryBuilder, write_deltalake
+from sql_command import sql_text
 
 import vivat
-from vivat.command import binary
 
 pytestmark = pytest.mark.filterwarnings("ignore::vivat.Remark")
 # Each file then gets a task of its own.
@@ -44,12 +43,6 @@ def lake(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
         write_deltalake("lake", table, mode="append", partition_by=["shop"])
 
 
-def sql(*words: str, code: int = 0) -> str:
-    ended = subprocess.run([binary(), "sql", *words], capture_output=True, text=True)
-    assert ended.returncode == code, ended.stderr
-    return ended.stdout + ended.stderr
-
-
 def rows(table: str = "lake") -> list[dict[str, Any]]:
     query = QueryBuilder().register("t", DeltaTable(table))
     return list(pyarrow.table(query.execute("select * from t order by n").read_all()).to_pylist())
@@ -75,7 +68,7 @@ def test_delete_leaves_the_rows_that_deltalake_leaves() -> None:
     ]:
         before = len(rows())
         DeltaTable("theirs").delete(condition)
-        said = sql(f"delete from 'lake' where {condition}", MANY_TASKS)
+        said = sql_text(f"delete from 'lake' where {condition}", MANY_TASKS)
         assert rows() == rows("theirs"), condition
         assert f"removes {before - len(rows())} rows" in said
     vivat.execute("delete from t", tables={"t": "lake"})
@@ -84,23 +77,23 @@ def test_delete_leaves_the_rows_that_deltalake_leaves() -> None:
 
 def test_delete_rewrites_only_files_with_a_match_and_opens_none_that_the_log_excludes() -> None:
     before = files()
-    assert "search 3 " in sql("explain delete from 'lake' where n = 40")
-    assert "no new version" in sql("delete from 'lake' where n % 100 = 95 or null")
-    sql("delete from 'lake' as t where t.N = 40")
+    assert "search 3 " in sql_text("explain delete from 'lake' where n = 40")
+    assert "no new version" in sql_text("delete from 'lake' where n % 100 = 95 or null")
+    sql_text("delete from 'lake' as t where t.N = 40")
     assert (len(before - files()), len(files() - before)) == (1, 1)
 
     for path in Path("lake/shop=a").iterdir():
         path.write_text("damaged")
-    assert "shop=a" in sql("delete from 'lake' where n = 10", code=1)
-    assert "removes 30 rows" in sql("delete from 'lake' where shop = 'a'")
+    assert "shop=a" in sql_text("delete from 'lake' where n = 10", code=1)
+    assert "removes 30 rows" in sql_text("delete from 'lake' where shop = 'a'")
     assert numbers() == [n for n in range(90) if n % 3 and n != 40]
     assert DeltaTable("lake").version() == 4
 
 
 def test_delete_takes_subqueries_of_other_tables_and_of_its_own() -> None:
     Path("gone.csv").write_text("N,why\n1,x\n2,x\n2,y\n,z\n")
-    sql("delete from 'lake' where n not in (select n from 'gone.csv')")
-    sql(
+    sql_text("delete from 'lake' where n not in (select n from 'gone.csv')")
+    sql_text(
         "create view gone as from 'gone.csv'; delete from t where n in (select n from gone) "
         "or n = (select max(n) from t) or price in (select n from gone where why = '')",
         "--table=t=lake",
@@ -112,10 +105,10 @@ def test_replace_where_can_be_repeated_and_commits_no_row_outside_its_condition(
     Path("new.csv").write_text("n,shop\n" + "".join(f"{n},c\n" for n in range(50, 2_000)))
     kept = rows()[:40]
     for flags in ([MANY_TASKS], []):
-        sql("from 'new.csv'", *INTO, "--replace-where=n >= 40", *flags)
+        sql_text("from 'new.csv'", *INTO, "--replace-where=n >= 40", *flags)
         assert rows()[:40] == kept and numbers()[40:] == list(range(50, 2_000))
-    assert "n = 50" in sql("from 'new.csv'", *INTO, "--replace-where=n > 50", code=2)
-    assert "day = null" in sql("from 'new.csv'", *INTO, "--replace-where=day < now()", code=2)
+    assert "n = 50" in sql_text("from 'new.csv'", *INTO, "--replace-where=n > 50", code=2)
+    assert "day = null" in sql_text("from 'new.csv'", *INTO, "--replace-where=day < now()", code=2)
 
     query = "select 0 as n, 'a' as shop, 'x' as note"
     options: dict[str, Any] = {"replace_where": "n % 2 = 0", "split_size": "4KiB"}
@@ -127,9 +120,9 @@ def test_replace_where_can_be_repeated_and_commits_no_row_outside_its_condition(
 
 def test_optimize_leaves_one_file_in_each_partition_and_the_same_rows() -> None:
     before = rows()
-    sql("optimize 'lake' where shop = 'a'")
+    sql_text("optimize 'lake' where shop = 'a'")
     assert len(files()) == 7
-    assert "no new version" in sql("optimize 'lake'; optimize 'lake'", MANY_TASKS)
+    assert "no new version" in sql_text("optimize 'lake'; optimize 'lake'", MANY_TASKS)
     assert (len(files()), DeltaTable("lake").version()) == (3, 4)
     assert rows() == before
     actions = pyarrow.table(DeltaTable("lake").get_add_actions(flatten=True))
@@ -150,8 +143,8 @@ def test_rows_of_a_deletion_vector_neither_return_nor_count() -> None:
     before = numbers()
     assert len(before) == 84
 
-    assert "removes 28 rows" in sql("delete from 'lake' where shop is null")
-    assert "removes 1 row" in sql("delete from 'lake' where n in (0, 3, 4); optimize 'lake'")
+    assert "removes 28 rows" in sql_text("delete from 'lake' where shop is null")
+    assert "removes 1 row" in sql_text("delete from 'lake' where n in (0, 3, 4); optimize 'lake'")
     assert numbers() == [n for n in before if n % 3 != 2 and n != 0]
 
 
@@ -175,5 +168,5 @@ def test_unclear_statements_and_flags_change_nothing() -> None:
         (["select 1", *INTO, "--append", "--reload=a.csv"], "needs --only-new"),
         (["select 1", *INTO, "--append", "--overwrite-schema"], "needs --overwrite"),
     ]:
-        assert message in sql(*words, code=2), words
+        assert message in sql_text(*words, code=2), words
     assert DeltaTable("lake").version() == 2

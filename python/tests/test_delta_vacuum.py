@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from sql_command import sql
 from waiting import wait_until
 
 from vivat.command import binary
@@ -28,14 +29,6 @@ AT_ONCE = ["vacuum 'lake' retain 0 hours", "--yes"]
 def own_folder(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("TMPDIR", str(tmp_path))
-
-
-def sql(*words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
-    done = subprocess.run(
-        [binary(), "sql", *words], input="", capture_output=True, text=True, timeout=120
-    )
-    assert done.returncode == code, done.stderr
-    return done
 
 
 def write(number: int, mode: str = "overwrite", **options: Any) -> None:

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import shlex
-import subprocess
 from datetime import date
+from functools import partial
 from pathlib import Path
 
 import pyarrow
 import pytest
 from deltalake import DeltaTable, QueryBuilder, write_deltalake
-
-from vivat.command import binary
+from sql_command import sql_text
 
 CODES = ["42", "0042", "1.1", "1.10"]
 INTO = ["--output=lake", "--parts-format=delta"]
+quiet = partial(sql_text, "-q")
 
 
 @pytest.fixture(autouse=True)
@@ -23,12 +23,6 @@ def lake(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     columns = {"code": CODES, "n": [1, 2, 3, None], "day": [date(2026, 1, 1)] * 4}
     write_deltalake("lake", pyarrow.table(columns))
     Path("list.csv").write_text("Code\n42\n1.10\n")
-
-
-def sql(*words: str, code: int = 0) -> str:
-    ended = subprocess.run([binary(), "sql", "-q", *words], capture_output=True, text=True)
-    assert ended.returncode == code, (words, ended.stderr)
-    return ended.stdout + ended.stderr
 
 
 def removed() -> set[str]:
@@ -47,7 +41,7 @@ def removed() -> set[str]:
 )
 def test_list_of_digits_is_read_as_written_beside_texts(condition: str) -> None:
     Path("keep.jsonl").write_text('{"id":1.1}\n{"id":7.25}\n')
-    sql(f"delete from 'lake' where {condition}")
+    quiet(f"delete from 'lake' where {condition}")
     assert removed() == {"42", "1.10"}
 
 
@@ -62,15 +56,15 @@ def test_conditions_that_need_a_guess_are_refused_but_queries_take_them() -> Non
         ("code not in (select id from 'padded.csv')", "blanks"),
         ("n = 1.23457e17", "several values"),
     ]:
-        assert message in sql(f"delete from 'lake' where {condition}", code=2), condition
-    assert "is null" in sql("from 'lake' limit 1", *INTO, "--replace-where=day <> ''", code=2)
+        assert message in quiet(f"delete from 'lake' where {condition}", code=2), condition
+    assert "is null" in quiet("from 'lake' limit 1", *INTO, "--replace-where=day <> ''", code=2)
     assert DeltaTable("lake").version() == 0
-    assert sql("select code from 'lake' where n = ''") == "code\n1.10\n"
+    assert quiet("select code from 'lake' where n = ''") == "code\n1.10\n"
 
 
 def test_column_of_changes_without_values_may_be_compared_with_a_number() -> None:
     Path("changes.csv").write_text("code,n,day,gone\n42,5,2026-01-02,\n")
-    assert "replaces 1" in sql(
+    assert "replaces 1" in quiet(
         "from 'changes.csv'", *INTO, "--merge-on=code", "--delete-where=gone=1"
     )
 
@@ -80,17 +74,18 @@ def test_list_of_no_bytes_removes_nothing() -> None:
     Path("keep/1.csv").write_text("n\n1\n")
     Path("keep/2.csv.gz").touch()
     Path("keep.csv").touch()
-    for keep in ["keep", "keep.csv"]:
-        assert "no bytes" in sql(f"delete from 'lake' where n not in (from '{keep}')", code=1)
+    Path("keep/3.csv.lz4").touch()
+    for keep in ["keep/[12]*", "keep/[13]*", "keep.csv"]:
+        assert "no bytes" in quiet(f"delete from 'lake' where n not in (from '{keep}')", code=1)
 
 
 def test_list_without_a_header_removes_nothing() -> None:
     Path("mail.csv").write_text("ann@example.org\nbo@example.org\n")
     Path("ids.csv").write_text("1\n2\n")
     for condition in ["code not in (from 'mail.csv')", "n not in (from 'ids.csv')"]:
-        said = sql(f"delete from 'lake' where {condition}", "--skip-bad-records=1", code=1)
+        said = quiet(f"delete from 'lake' where {condition}", "--skip-bad-records=1", code=1)
         assert "add --no-header" in said
-    said = sql("delete from 'lake' where code in (from 'mail.csv')", "--no-header")
+    said = quiet("delete from 'lake' where code in (from 'mail.csv')", "--no-header")
     assert "removes" not in said
 
 
@@ -103,7 +98,7 @@ def test_input_that_is_cut_off_removes_nothing() -> None:
         ["from 'cut.jsonl'", *INTO, "--replace-where=true", "--split-size=8KiB"],
         ["from 'cut.csv'", *INTO, "--replace-where=true", "--skip-bad-records=9"],
     ]:
-        assert "it is cut off" in sql(*words, code=1), words
+        assert "it is cut off" in quiet(*words, code=1), words
     assert DeltaTable("lake").version() == 0
 
 
@@ -111,20 +106,42 @@ def test_bad_records_of_all_files_count_against_the_limit() -> None:
     for name in ("keep-1.csv", "keep-2.csv"):
         Path(name).write_text("n,note\n1,a\n2\n7,b\n")
     statement = "delete from 'lake' where n not in (select n from 'keep-*.csv')"
-    assert "fewer fields" in sql(statement, code=1)
-    assert "2 bad records" in sql(statement, "--skip-bad-records=1", code=1)
-    sql(statement, "--skip-bad-records=2")
+    assert "fewer fields" in quiet(statement, code=1)
+    assert "2 bad records" in quiet(statement, "--skip-bad-records=1", code=1)
+    quiet(statement, "--skip-bad-records=2")
     assert removed() == {"1.1"}
 
 
 def test_quiet_removal_prints_the_line_that_undoes_it() -> None:
-    assert sql("delete from 'lake' where n = 9") == ""
-    count, undo = sql("delete from t where n < 3", "--table=t=lake").splitlines()
+    assert quiet("delete from 'lake' where n = 9") == ""
+    count, undo = quiet("delete from t where n < 3", "--table=t=lake").splitlines()
     assert count == "version 1 removes 2 rows"
-    sql(shlex.split(undo)[-1])
+    quiet(shlex.split(undo)[-1])
     assert removed() == set()
 
 
 def test_filename_goes_with_the_options_of_a_star() -> None:
     for items in ("* replace (1 as code), filename", "1 as code, t.filename, t.* exclude (code)"):
-        assert sql(f"select {items} from 'list.csv' t limit 1").endswith("\n1,list.csv\n")
+        assert quiet(f"select {items} from 'list.csv' t limit 1").endswith("\n1,list.csv\n")
+
+
+def test_list_of_a_merge_needs_a_header_and_no_blanks() -> None:
+    Path("mail.csv").write_text("ann@example.org\nbo@example.org\n")
+    # The blank is beyond the sample.
+    rows = "".join(f"a,{number}\n" for number in range(100, 30_000))
+    Path("padded.csv").write_text(f"name,id\n{rows}a, 42\n")
+    query = "select code from 'lake' where code not in ({})".format
+    merge = [*INTO, "--merge-on=code", "--delete-where=true", "--split-size=128KiB"]
+    assert "add --no-header" in quiet(query("from 'mail.csv'"), *merge, code=1)
+    assert "' 42' with blanks" in quiet(query("select id from 'padded.csv'"), *merge, code=2)
+    quiet(query("select trim(cast(id as text)) from 'padded.csv'"), *merge)
+    assert removed() == set(CODES) - {"42"}
+
+
+def test_merge_misses_a_column_also_if_the_sample_gives_no_plan() -> None:
+    rows = "".join(f"c{number},1,2026-01-01,5\n" for number in range(30_000))
+    Path("new-1.csv").write_text(f"code,n,day,note\n{rows}c,1,2026-01-01,late\n")
+    Path("new-2.csv").write_text("code,day,note\n42,2026-01-01,5\n")
+    query = "select code, n, day from 'new-*.csv' where note not like 'x%'"
+    said = quiet(query, *INTO, "--merge-on=code", "--split-size=256KiB", code=1)
+    assert "new-2.csv: it lacks the column `n`" in said

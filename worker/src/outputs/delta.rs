@@ -10,7 +10,7 @@ use vivat_files::remote::shown;
 use vivat_files::source::OwnOutput;
 use vivat_files::source::delta::is_remote_table;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{DiscardedPlan, PlannedRestore};
+use vivat_shared::details::{Detail, DiscardedPlan, PlannedRestore, Restored, Rule, Scope};
 use vivat_shared::job::{OutputLocation, StepSpec, is_url};
 use vivat_shared::query::{PARTS_FORMAT, PROGRAM, TABLES};
 use vivat_shared::stage::ReplanReason;
@@ -76,16 +76,36 @@ pub(crate) fn inspect_table(attempt: &Attempt<'_>) -> Result<Option<Load>, Fault
     let remembered = if is_retry { grant.details.get() } else { None };
     grant.tell(&table.check_age(remembered)?);
     let load = table.inspect(is_retry).map_err(failed)?;
-    if !load.is_committed
-        && let Some(request) = RestoreRequest::from_spec(attempt.spec)
-    {
+    if load.is_committed {
+        if let Some(EarlierRestore { restored }) = grant.details.get() {
+            grant.tell(&PlannedRestore { restored });
+        }
+    } else if let Some(request) = RestoreRequest::from_spec(attempt.spec) {
         let restored = request.plan(&table).map_err(failed)?;
         grant.tell(&PlannedRestore { restored });
         if restored.dry_run || !restored.changes_table {
             return Ok(None);
         }
+        grant.tell(&EarlierRestore { restored });
     }
     Ok(Some(load))
+}
+
+/// What a plan keeps for that of a retry, which may find the table restored already.
+#[derive(Clone, PartialEq, prost::Message)]
+struct EarlierRestore {
+    #[prost(message, required, tag = "1")]
+    restored: Restored,
+}
+
+impl Detail for EarlierRestore {
+    const KIND: &'static str = "earlier-restores";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
+
+    fn key(&self) -> String {
+        // The plan that has seen the newest version stays.
+        format!("{:016x}", !self.restored.previous_version)
+    }
 }
 
 /// Notes what the commit will depend on. Only the plan of the first step passes that on.

@@ -158,6 +158,12 @@ impl Values {
         self.plain.is_text() || self.others.is_some()
     }
 
+    /// Returns the first value with blanks around it.
+    #[must_use]
+    pub fn padded(&self) -> Option<&str> {
+        self.padded.as_deref()
+    }
+
     /// Returns the type that holds all values as they are.
     #[must_use]
     pub fn column_type(&self) -> ColumnType {

@@ -22,7 +22,7 @@ use vivat_shared::query::DELETE_WHERE;
 use vivat_shared::shown::{shown, thousands};
 use vivat_shared::table_output::MergeOptions;
 
-pub(crate) use self::inputs::check_columns_of_files;
+pub(crate) use self::inputs::LackingFiles;
 pub(crate) use self::keys::{KeyColumns, KeyRows, RowId};
 pub(crate) use self::marks::{Mark, MarkedRows, Marks};
 pub(crate) use self::matching::Matcher;

@@ -96,6 +96,41 @@ pub(crate) fn read_lists_as_texts(
     tables: &mut [InspectedInput],
 ) -> Result<bool> {
     let mut has_changed = false;
+    for (input, column) in matched_with_texts(plan, passes_text)? {
+        if let Some(table) = tables.iter_mut().find(|table| table.name() == input) {
+            has_changed |= table.read_as_text(&column);
+        }
+    }
+    Ok(has_changed)
+}
+
+/// Does for the query of a merge what [`check_blanks`](super::check_blanks) does for a condition.
+/// Returns true if there is such a list, so that all its values must be known.
+pub(crate) fn check_blanks_of_lists(plan: &LogicalPlan, tables: &[InspectedInput]) -> Result<bool> {
+    let mut has_list = false;
+    for (input, column) in matched_with_texts(plan, passes_blanks)? {
+        let table = tables.iter().find(|table| table.name() == input);
+        let Some(values) = table.and_then(|table| table.unparsed_values(&column)) else {
+            continue;
+        };
+        if let Some(text) = values.padded() {
+            let (input, column, text) = (shown(&input), shown(&column), shown(text));
+            return plan_err!(
+                "`{column}` of {input} has the text '{text}' with blanks around it, so no rows \
+                 were removed: compare `trim(cast({column} as text))`"
+            );
+        }
+        has_list = true;
+    }
+    Ok(has_list)
+}
+
+/// Returns the names of the inputs and columns that are tested for equality with stored texts.
+fn matched_with_texts(
+    plan: &LogicalPlan,
+    follows: fn(&Expr) -> bool,
+) -> Result<Vec<(String, String)>> {
+    let mut columns = Vec::new();
     for_each_comparison(plan, &[], &mut |usage, operands| {
         let has_stored_text = operands.iter().any(|operand| {
             operand.data_type().is_string()
@@ -106,18 +141,23 @@ pub(crate) fn read_lists_as_texts(
         }
         for (source, column) in operands
             .iter()
-            .flat_map(|operand| sources(operand, passes_text))
+            .flat_map(|operand| sources(operand, follows))
         {
             if let LogicalPlan::TableScan(scan) = source
                 && let Some(name) = input_name(scan)
-                && let Some(table) = tables.iter_mut().find(|table| table.name() == name)
             {
-                has_changed |= table.read_as_text(source.schema().field(column).name());
+                columns.push((name, source.schema().field(column).name().clone()));
             }
         }
         Ok(())
     })?;
-    Ok(has_changed)
+    Ok(columns)
+}
+
+fn passes_blanks(expression: &Expr) -> bool {
+    let may_trim = matches!(expression, Expr::ScalarFunction(call)
+        if ["btrim", "ltrim", "replace", "rtrim"].contains(&call.name()));
+    passes_text(expression) && !may_trim
 }
 
 /// Returns true if an expression should get its operands as they are written: `1.10`, not `1.1`.

@@ -4,7 +4,10 @@
 //! take the missing records for rows that must go. Scans do the check, so it costs no further pass,
 //! and files that the query skips by their folders do not count.
 
-use vivat_engine::{EngineError, FileSplit, WholeFile};
+use datafusion::arrow::datatypes::Schema;
+use vivat_engine::scalar::Values;
+use vivat_engine::typed::is_named_parquet;
+use vivat_engine::{Compression, EngineError, FileSplit, WholeFile};
 use vivat_shared::attempt::Counters;
 use vivat_shared::compat::Figures;
 use vivat_shared::passed_over::PassedOver;
@@ -15,10 +18,6 @@ use super::{InspectedInput, Settings, half_copied, no_table};
 
 /// The reasons for which a record or a part of it is lost. A repeated header loses nothing.
 const LOSSES: [PassedOver; 2] = [PassedOver::NoLogLine, PassedOver::ShortRow];
-
-const BINARY_SUFFIXES: [&str; 7] = [
-    ".parquet", ".arrow", ".feather", ".gz", ".zst", ".bz2", ".xz",
-];
 
 /// How much damage a removal accepts in one of its inputs.
 #[derive(Debug, Clone, Copy)]
@@ -71,10 +70,11 @@ pub(super) fn check_split(
 /// Fails for a list whose only column is called like a value, such as `ann@example.org`.
 ///
 /// The reader cannot tell such a header from the texts below it. A statement that names the column
-/// shows that the user knows the header.
+/// shows that the user knows the header. So does a column of that name in the changed `table`.
 pub(crate) fn check_header_of_list(
     list: &InspectedInput,
     statement: &str,
+    table: &Schema,
 ) -> Result<(), EngineError> {
     let settings = &list.settings;
     let is_stated = settings.columns.states_header
@@ -89,6 +89,10 @@ pub(crate) fn check_header_of_list(
         && column
             .name()
             .contains(|sign: char| sign.is_ascii_digit() || "@./".contains(sign))
+        && !table
+            .fields()
+            .iter()
+            .any(|known| known.name().eq_ignore_ascii_case(column.name()))
         && !statement
             .to_lowercase()
             .contains(&column.name().to_lowercase())
@@ -96,6 +100,21 @@ pub(crate) fn check_header_of_list(
         return Err(doubtful_header(&first.file.display));
     }
     Ok(())
+}
+
+impl InspectedInput {
+    /// Returns the values of a column of CSV that is read as text, although a query would parse it.
+    pub(crate) fn unparsed_values(&self, column: &str) -> Option<&Values> {
+        let field = self.found.schema.field_with_name(column).ok()?;
+        let values = self.findings.header.values(column)?;
+        (field.data_type().is_string() && !values.stays_text()).then_some(values)
+    }
+
+    /// Returns the columns that some file lacks, each with such a file. Only the sample knows them.
+    pub(crate) fn lacking_files(&self) -> impl Iterator<Item = (&str, &str)> {
+        let names = self.found.schema.fields().iter().map(|field| field.name());
+        names.filter_map(|name| Some((name.as_str(), self.file_without(name)?)))
+    }
 }
 
 fn doubtful_header(file: &str) -> EngineError {
@@ -121,9 +140,10 @@ pub(super) fn check_empty_files(
     }
     for whole in empty {
         let name = &whole.file.display;
-        let is_binary = BINARY_SUFFIXES
-            .iter()
-            .any(|suffix| name.to_lowercase().ends_with(suffix));
+        let suffix = name.rsplit_once('.').unwrap_or_default().1.to_lowercase();
+        let is_binary = Compression::is_extension(&suffix)
+            || is_named_parquet(&whole.file)
+            || ["parquet", "arrow", "feather"].contains(&suffix.as_str());
         if whole.file.bytes == 0 && whole.result.is_none() && (is_binary || !has_other_files) {
             let detail = "it has no bytes, so no rows were removed: run the job again when the \
                           file is complete, or accept empty files with --skip-bad-records 1";

@@ -6,7 +6,7 @@
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::utils::quote_identifier;
-use datafusion::common::{DFSchema, DataFusionError, SchemaError};
+use datafusion::common::DFSchema;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator};
 use vivat_engine::{EngineError, SourceReport};
@@ -45,18 +45,23 @@ pub(super) struct LoadPlan<'p> {
     pub(super) inputs: PlanInputs,
 }
 
-impl LoadPlan<'_> {
-    fn logical(&self, inputs: &PlanInputs) -> Result<Option<Logical>, EngineError> {
-        Ok(self.runtime.plan(self.script.logical(inputs))?.ok())
-    }
+/// Returns `None` if the statement has a mistake. The plan of its stages then reports that.
+pub(super) fn try_logical(
+    script: &Script,
+    inputs: &PlanInputs,
+    runtime: &TaskRuntime<'_>,
+) -> Result<Option<Logical>, EngineError> {
+    Ok(runtime.plan(script.logical(inputs))?.ok())
+}
 
+impl LoadPlan<'_> {
     /// Returns the used columns that have widened, unless one of them stops the load.
     pub(super) fn widened_columns(&self) -> Result<Vec<WidenedColumn>, EngineError> {
         let changed = self.source.changed_columns()?;
         if changed.is_empty() {
             return Ok(Vec::new());
         }
-        let now = self.logical(&self.inputs)?;
+        let now = try_logical(self.script, &self.inputs, self.runtime)?;
         let now = now.as_ref().map(Logical::query);
         let by_value = self.script.text_values.uses().remarks;
         let used = now.map(UsedColumns::from_plan).unwrap_or_default();
@@ -117,13 +122,13 @@ impl LoadPlan<'_> {
         {
             *table = self.source.planned_before(column)?;
         }
-        let both = self.logical(&inputs)?.zip(now);
+        let both = try_logical(self.script, &inputs, self.runtime)?.zip(now);
         Ok(both.is_some_and(|(before, now)| typed_uses(before.query()) != typed_uses(now)))
     }
 
     /// Returns what the ledger must keep.
     pub(super) fn report(&self) -> Result<SourceReport, EngineError> {
-        let logical = self.logical(&self.inputs)?;
+        let logical = try_logical(self.script, &self.inputs, self.runtime)?;
         Ok(SourceReport {
             filename_column: logical.and_then(|logical| self.filename_column(logical.query())),
             ..self.source.source_report()?
@@ -152,16 +157,6 @@ fn is_use_of(remark: &TableRemark, name: &str) -> bool {
     // A remark shortens a long name.
     let named = TableRemark::new(Topic::ReadAs, name, ["", ""]);
     remark.column == named.column && !matches!(remark.topic(), Topic::Blanks | Topic::MissingWord)
-}
-
-/// Returns the name of the column for lack of which a query has failed.
-pub(super) fn unknown_column(error: &DataFusionError) -> Option<&str> {
-    if let DataFusionError::SchemaError(problem, _) = error.iter().next()?.find_root()
-        && let SchemaError::FieldNotFound { field, .. } = &**problem
-    {
-        return Some(&field.name);
-    }
-    None
 }
 
 fn typed_uses(plan: &LogicalPlan) -> Vec<TypedUse> {

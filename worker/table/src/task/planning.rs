@@ -9,15 +9,17 @@ use vivat_shared::table_output::Operation;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::doubts::{Doubts, is_wrong_name};
-use super::load::{LoadPlan, unknown_column};
+use super::load::{LoadPlan, try_logical};
 use super::stored_plan::StoredPlan;
 use super::survey::{Surveyor, Unplanned};
+use crate::choices::{Samples, Switches};
 use crate::delta;
 use crate::dialect::syntax::{SqlError, TARGET, with_empty_input};
 use crate::dialect::text_values::TextUses;
 use crate::differences::forget_notes;
+use crate::errors::unknown_column;
 use crate::lineage::passed_on;
-use crate::merge::check_columns_of_files;
+use crate::merge::LackingFiles;
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
 use crate::plan::usage::{UsedColumns, is_look};
@@ -79,11 +81,6 @@ pub(super) fn plan(
             .try_for_each(|table| table.remember(source))?;
     }
     surveyor.sample(&mut tables)?;
-    if script.operation() == Some(Operation::Delete) {
-        tables
-            .iter()
-            .try_for_each(|list| check_header_of_list(list, runtime.query))?;
-    }
 
     let mut planner = Planner {
         doubts: Doubts::new(task.reasons, &tables),
@@ -101,14 +98,19 @@ pub(super) fn plan(
     // The plan runs the subqueries of a condition itself, so no task would check their types.
     planner.doubts.doubts_all |= script.operation().is_some();
     planner.doubts.doubts_all |= script.counts_bad_records();
+    planner.check_headers_of_lists()?;
     let absent_keys = planner.check_source()?;
     if task.target.definition.is_some() && planner.tables.iter().any(InspectedInput::is_text) {
         let guessed = planner.inputs()?;
         declare_types(script, &mut planner.tables, &guessed, runtime)?;
     }
-    planner.check_files_of_merge()?;
+    let lacking = script
+        .merges()
+        .then(|| LackingFiles::from_samples(&planner.tables));
     let (plan_inputs, stages) = planner.plan(wanted.parts)?;
-    planner.check_query_of_merge()?;
+    if let Some(lacking) = &lacking {
+        planner.check_query_of_merge(lacking)?;
+    }
     let mut report = planner.report(plan_inputs, &stages)?;
     report.details.extend(versions.chosen);
     if let Some(load) = planner.load()? {
@@ -163,11 +165,17 @@ impl Planner<'_> {
             check_skipped_total(&self.tables)?;
             self.cut()?;
             let has_retyped = self.retype_lists()?;
+            if self.check_lists_of_merge()? && !self.doubts.doubts_all {
+                // No scan looks for blanks, so the plan must see all values.
+                self.doubts.doubts_all = true;
+                continue;
+            }
             forget_notes();
 
             let inputs = PlanInputs {
                 rewritten: self.rewritten.clone(),
                 subqueries: self.subqueries(has_retyped)?,
+                samples: Samples::from_access(self.access()),
                 ..self.inputs()?
             };
             match self
@@ -196,6 +204,10 @@ impl Planner<'_> {
         }
     }
 
+    fn access(&self) -> Access {
+        Access::from_files(self.tables.iter().flat_map(InspectedInput::files))
+    }
+
     /// See [`PlanInputs::subqueries`].
     fn subqueries(&self, has_retyped: bool) -> Result<Vec<Vec<u8>>, EngineError> {
         if self.script.operation().is_none() {
@@ -212,7 +224,7 @@ impl Planner<'_> {
             .plan(self.script.logical(&inputs))?
             .map_err(|error| self.query_error(&error))?;
 
-        let access = Access::from_files(self.tables.iter().flat_map(InspectedInput::files));
+        let access = self.access();
         runtime
             .wait(answer_subqueries(&logical, &access))?
             .and_then(|answers| {
@@ -245,34 +257,48 @@ impl Planner<'_> {
         Ok(has_changed)
     }
 
-    /// Returns `None` if the statement has a mistake. The plan of its stages then reports that.
     fn logical(&self) -> Result<Option<Logical>, EngineError> {
-        Ok(self
-            .runtime
-            .plan(self.script.logical(&self.inputs()?))?
-            .ok())
+        try_logical(self.script, &self.inputs()?, self.runtime)
     }
 
-    fn check_files_of_merge(&self) -> Result<(), EngineError> {
-        if self.script.merges()
-            && let Some(definition) = &self.task.target.definition
-            && let Some(logical) = self.logical()?
-        {
-            let table = delta::write::columns(definition)
-                .map_err(|error| self.runtime.error(&error.into()))?;
-            check_columns_of_files(logical.query(), &table, &self.tables)?;
+    /// Returns the columns of the table that is written. A new one has none.
+    fn target_columns(&self) -> Result<Schema, EngineError> {
+        let definition = self.task.target.definition.as_ref();
+        definition
+            .map_or(Ok(Schema::empty()), delta::write::columns)
+            .map_err(|error| self.runtime.error(&error.into()))
+    }
+
+    fn check_headers_of_lists(&self) -> Result<(), EngineError> {
+        let merges = self.script.merges() && self.task.target.definition.is_some();
+        if merges || self.script.operation() == Some(Operation::Delete) {
+            let columns = self.target_columns()?;
+            for list in &self.tables {
+                check_header_of_list(list, self.runtime.query, &columns)?;
+            }
         }
         Ok(())
+    }
+
+    /// Returns true if a merge reads a list as texts, and the known values have no blanks.
+    fn check_lists_of_merge(&self) -> Result<bool, EngineError> {
+        if self.script.merges()
+            && let Some(logical) = self.logical()?
+        {
+            return strict::check_blanks_of_lists(logical.query(), &self.tables)
+                .map_err(|error| self.runtime.error(&error));
+        }
+        Ok(false)
     }
 
     /// The query of a merge chooses the rows that go, so it is read like the condition of `delete`.
-    fn check_query_of_merge(&self) -> Result<(), EngineError> {
-        if self.script.merges()
-            && let Some(logical) = self.logical()?
-        {
-            strict::check(logical.query()).map_err(|error| self.runtime.error(&error))?;
-        }
-        Ok(())
+    fn check_query_of_merge(&self, lacking: &LackingFiles) -> Result<(), EngineError> {
+        // A load without new files has no tables.
+        let Some(logical) = self.logical()? else {
+            return Ok(());
+        };
+        lacking.check(logical.query(), &self.target_columns()?)?;
+        strict::check(logical.query()).map_err(|error| self.runtime.error(&error))
     }
 
     /// Returns `None` unless the query reads the source of a load.
@@ -297,11 +323,7 @@ impl Planner<'_> {
         let Some((position, source)) = position.zip(target.source.as_ref()) else {
             return Ok(absent);
         };
-        let columns = target
-            .definition
-            .as_ref()
-            .map_or(Ok(Schema::empty()), delta::write::columns)
-            .map_err(|error| self.runtime.error(&error.into()))?;
+        let columns = self.target_columns()?;
         self.tables[position].check_files(source, &columns)?;
 
         // Each turn adds one of the table's columns.
@@ -408,6 +430,8 @@ impl Planner<'_> {
     fn inputs(&self) -> Result<PlanInputs, EngineError> {
         let task = self.task;
         let mut inputs = plan_inputs(&self.tables, self.tuning, &task.target, task.basis.now_ns)?;
+        inputs.switches =
+            Switches::for_query(self.runtime.query).map_err(|problem| SqlError::new(&problem))?;
         for table in &mut inputs.tables {
             table.may_guess = task.may_guess() && !self.doubts.limited.contains(&table.name);
         }
@@ -533,6 +557,8 @@ pub(super) fn plan_inputs(
         target: target.clone(),
         rewritten: None,
         subqueries: Vec::new(),
+        switches: Switches::default(),
+        samples: Samples::default(),
         tables: tables
             .iter()
             .map(InspectedInput::planned)

@@ -12,8 +12,7 @@
 //! once: a rival must not have the time to take every version.
 
 use std::collections::HashSet;
-use std::time::Duration;
-use std::{io, thread};
+use std::io;
 
 use serde::Deserialize;
 use vivat_engine::delta_log::{self, AddedFile, Commit, DeltaLog, Removes};
@@ -26,6 +25,7 @@ use vivat_shared::shown::{shown, thousands};
 
 use super::conflict::Conflict;
 use super::ledger::{self, Ledger};
+use super::version::RACES_MAX;
 use super::writer::Writer;
 use super::{DeltaTable, Exclusion, IfExists, PENDING_FOLDER};
 use crate::output::AcceptedTask;
@@ -33,17 +33,6 @@ use crate::output::faults::point;
 use crate::output::table_files::{check_partitions, join_journals};
 use crate::output::tag::JOURNAL_SUFFIX;
 use crate::results::Journal;
-
-/// How often other writers may take the next version before an attempt fails.
-pub(super) const RACES_MAX: u64 = 50;
-/// After each lost race, the longest pause grows by this much.
-const PAUSE_STEP_MS: u64 = 10;
-
-/// Waits for a random time, so that the same writers do not collide again.
-pub(super) fn pause_after(race: u64) {
-    let pause_ms = rand::random_range(0..=race * PAUSE_STEP_MS);
-    thread::sleep(Duration::from_millis(pause_ms));
-}
 
 /// How an attempt to commit has ended.
 #[derive(Debug)]
@@ -130,47 +119,49 @@ impl DeltaTable {
 
         let mut log = delta_log::open(self.store.clone()).map_err(failed)?;
         let mut small_files = None;
-        for race in 0..RACES_MAX {
+        self.race(|race| {
             let version = log.refresh().map_err(failed)?;
-            let found = log.transaction(&self.application()).map_err(failed)?;
-            if found.is_some_and(|found| found > commits) {
-                return self.finish_earlier(version, staged.ok()).map_err(failed);
+            if self
+                .find_own_commit(log.as_ref(), commits)
+                .map_err(failed)?
+            {
+                let end = self.finish_earlier(version, staged.as_ref().ok());
+                return end.map(Some).map_err(failed);
             }
-            self.gate.set_doubt(false);
             if staged.is_ok() && !self.has_first_plan().map_err(failed)? {
                 // Another attempt may have committed just now, which the next turn finds.
                 staged = self.staged(tasks, ledger_id);
-                continue;
+                return Ok(None);
             }
             // The plan may have run on another worker, with another mount.
             let writer = self.claim(version)?;
             let staged = staged.as_ref().map_err(FailureCause::clone)?;
             if staged.changes_nothing() {
                 // The notes stay, because no transaction id would tell a second attempt of this.
-                return Ok(CommitEnd::Done(Details::from_iter([
+                return Ok(Some(CommitEnd::Done(Details::from_iter([
                     self.summary(&staged.commit, None)
-                ])));
+                ]))));
             }
             if let Some(conflict) = self
                 .find_conflict(log.as_ref(), &staged.commit)
                 .map_err(failed)?
             {
-                return self.give_up(conflict, staged);
+                return self.give_up(conflict, staged).map(Some);
             }
             let rebased = match self.rebase(log.as_ref(), staged) {
                 Ok(Rebase::Needless) => None,
                 Ok(Rebase::Done(ledger)) => Some(*ledger),
-                Ok(Rebase::Lost(conflict)) => return self.give_up(conflict, staged),
+                Ok(Rebase::Lost(conflict)) => return self.give_up(conflict, staged).map(Some),
                 // Still later loads have deleted the rival's ledger.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && race + 1 < RACES_MAX => {
-                    continue;
+                    return Ok(None);
                 }
                 Err(error) => return Err(failed(error)),
             };
             self.check_is_allowed(log.as_ref(), staged)?;
             // Without values all types are guessed as text, and the table would keep them.
             if version.is_none() && self.reads_only_new() && staged.commit.files.is_empty() {
-                return Ok(CommitEnd::Done(Details::default()));
+                return Ok(Some(CommitEnd::Done(Details::default())));
             }
 
             // Counting reads the checkpoint, which would make the job lose the next race, too.
@@ -184,25 +175,26 @@ impl DeltaTable {
                 .publish(log.as_mut(), staged, rebased.as_ref(), &writer, commits)
                 .map_err(failed)?
             {
-                details.extend(small_files);
-                return Ok(CommitEnd::Done(details));
+                details.extend(small_files.take());
+                return Ok(Some(CommitEnd::Done(details)));
             }
-            pause_after(race);
-        }
-        let problem = format!("other writers were faster {RACES_MAX} times");
-        Err(failed(io::Error::other(problem)))
+            Ok(None)
+        })
     }
 
     /// Ends a job that an earlier attempt has committed. Unless that one has deleted the journals,
     /// the job can still say what it has removed.
-    fn finish_earlier(&self, newest: Option<u64>, staged: Option<Staged>) -> io::Result<CommitEnd> {
-        self.store.sync_log()?;
+    fn finish_earlier(
+        &self,
+        newest: Option<u64>,
+        staged: Option<&Staged>,
+    ) -> io::Result<CommitEnd> {
         let mut details = Details::default();
         if let (Some(newest), Some(Staged { commit, .. })) = (newest, staged)
             && (commit.rewrite().is_some() || self.merges())
             && let Some(version) = self.own_version(newest)?
         {
-            details.add(&self.summary(&commit, Some(version)));
+            details.add(&self.summary(commit, Some(version)));
         }
         self.sweep(Vec::new());
         Ok(CommitEnd::Done(details))

@@ -17,7 +17,6 @@ use vivat_shared::query::{DRY_RUN, PROGRAM, RESTORE_TIME_MS, RESTORE_VERSION};
 use vivat_shared::shown::{shown, thousands};
 use vivat_shared::table_output::{Operation, TableOutput};
 
-use super::commit::{RACES_MAX, pause_after};
 use super::conflict::Conflict;
 use super::intents::Intent;
 use super::ledger::{self, Chain, Ledger};
@@ -67,13 +66,14 @@ impl RestoreRequest {
     /// Restores the table, or finds that an earlier attempt has.
     pub fn commit(self, table: &DeltaTable, start: LoadStart) -> Result<CommitEnd, FailureCause> {
         point("commit-begin").map_err(|error| table.cause(&error))?;
-        Restore {
+        let restore = Restore {
             table,
             request: self,
-        }
-        .commit(start.commits)
-        .map(|restored| CommitEnd::Done(Details::from_iter(restored)))
-        .map_err(|cause| table.gate.add_doubt(cause))
+        };
+        table
+            .race(|_| restore.try_commit(start.commits))
+            .map(CommitEnd::Done)
+            .map_err(|cause| table.gate.add_doubt(cause))
     }
 }
 
@@ -83,48 +83,45 @@ struct Restore<'t> {
 }
 
 impl Restore<'_> {
-    /// Returns `None` if an earlier attempt has committed.
-    fn commit(&self, commits: i64) -> Result<Option<Restored>, FailureCause> {
+    /// Returns what the job tells, or `None` if it must try again.
+    fn try_commit(&self, commits: i64) -> Result<Option<Details>, FailureCause> {
         let table = self.table;
         let failed = |error: io::Error| table.cause(&error);
-        for race in 0..RACES_MAX {
-            // This comes first, because an attempt that commits meanwhile deletes the note.
-            let first_plan = table.first_plan().map_err(failed)?;
-            let (mut log, newest) = table.open_existing()?;
-            if log.transaction(&table.application()).map_err(failed)? > Some(commits) {
-                table.store.sync_log().map_err(failed)?;
-                table.sweep(Vec::new());
-                return Ok(None);
-            }
-            table.gate.set_doubt(false);
-            let Some(planned) = first_plan.and_then(|plan| plan.version) else {
-                return Err(FailureCause::table_changed(
-                    &table.display,
-                    "another job has written it",
-                ));
-            };
-            if !table.has_first_plan().map_err(failed)? {
-                continue;
-            }
-            if let Some(change) = log.changes(planned, None).map_err(failed)?.first() {
-                let conflict = Conflict::Rival(*change);
-                if conflict.is_final() {
-                    table.abandon(Vec::new());
-                }
-                return Err(FailureCause::table_changed(&table.display, conflict.text()));
-            }
-
-            let (rollback, ledger) = self.prepare(log.as_ref(), planned)?;
-            if self.publish(log.as_mut(), &rollback, ledger, commits)? {
-                return Ok(Some(Restored {
-                    version: Some(newest + 1),
-                    ..rollback.report
-                }));
-            }
-            pause_after(race);
+        // This comes first, because an attempt that commits meanwhile deletes the note.
+        let first_plan = table.first_plan().map_err(failed)?;
+        let (mut log, newest) = table.open_existing()?;
+        if table
+            .find_own_commit(log.as_ref(), commits)
+            .map_err(failed)?
+        {
+            table.sweep(Vec::new());
+            // The job then shows what its plan has found.
+            return Ok(Some(Details::default()));
         }
-        let problem = format!("other writers were faster {RACES_MAX} times");
-        Err(failed(io::Error::other(problem)))
+        let Some(planned) = first_plan.and_then(|plan| plan.version) else {
+            return Err(FailureCause::table_changed(
+                &table.display,
+                "another job has written it",
+            ));
+        };
+        if !table.has_first_plan().map_err(failed)? {
+            return Ok(None);
+        }
+        if let Some(change) = log.changes(planned, None).map_err(failed)?.first() {
+            let conflict = Conflict::Rival(*change);
+            if conflict.is_final() {
+                table.abandon(Vec::new());
+            }
+            return Err(FailureCause::table_changed(&table.display, conflict.text()));
+        }
+
+        let (rollback, ledger) = self.prepare(log.as_ref(), planned)?;
+        let has_won = self.publish(log.as_mut(), &rollback, ledger, commits)?;
+        let restored = Restored {
+            version: Some(newest + 1),
+            ..rollback.report
+        };
+        Ok(has_won.then(|| Details::from_iter([restored])))
     }
 
     /// Tries to write the next version. Returns false if that is taken.

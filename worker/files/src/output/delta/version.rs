@@ -1,8 +1,10 @@
 //! Writes the next version of a Delta table, and cleans up after it.
 
-use std::io;
+use std::time::Duration;
+use std::{io, thread};
 
 use vivat_engine::delta_log::DeltaLog;
+use vivat_shared::cause::FailureCause;
 use vivat_shared::delta::commit_name;
 
 use super::checkpoint::JOB_AGE_MS_MAX;
@@ -13,8 +15,39 @@ use crate::output::gate::may_take_effect;
 
 /// How many of the newest versions a second attempt searches for the commit of the first.
 const SEARCHED_VERSIONS_MAX: usize = 64;
+/// How often other writers may take the next version before an attempt fails.
+pub(super) const RACES_MAX: u64 = 50;
+/// After each lost race, the longest pause grows by this much.
+const PAUSE_STEP_MS: u64 = 10;
 
 impl DeltaTable {
+    /// Repeats a turn, which gets its number, for as long as it loses and returns `None`.
+    pub(super) fn race<T>(
+        &self,
+        mut turn: impl FnMut(u64) -> Result<Option<T>, FailureCause>,
+    ) -> Result<T, FailureCause> {
+        for race in 0..RACES_MAX {
+            if let Some(end) = turn(race)? {
+                return Ok(end);
+            }
+            // The time is random, so that the same writers do not collide again.
+            let pause_ms = rand::random_range(0..=race * PAUSE_STEP_MS);
+            thread::sleep(Duration::from_millis(pause_ms));
+        }
+        let problem = format!("other writers were faster {RACES_MAX} times");
+        Err(self.cause(&io::Error::other(problem)))
+    }
+
+    /// Returns true if an attempt has raised the job's transaction id, and makes that durable.
+    pub(super) fn find_own_commit(&self, log: &dyn DeltaLog, commits: i64) -> io::Result<bool> {
+        if log.transaction(&self.application())? > Some(commits) {
+            self.store.sync_log()?;
+            return Ok(true);
+        }
+        self.gate.set_doubt(false);
+        Ok(false)
+    }
+
     /// Lets `put` write the next version, and then deletes the garbage and the job's notes. Returns
     /// false if that version is taken.
     pub(super) fn write_version(
