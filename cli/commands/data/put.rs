@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use vivat_client::LeaderClient;
 use vivat_client::data::{
     BlockBytes, BlockSender, DatasetView, Opened, Sealed, SendProgress, Workers, encode_files,
     files_fit_the_log,
 };
+use vivat_client::{LeaderClient, Refusal};
 use vivat_master::Level;
 use vivat_shared::dataset::{DatasetSpec, check_name};
 use vivat_shared::limits::INPUT_FILES_MAX;
@@ -40,13 +40,11 @@ pub async fn put(app: &App, mut args: PutArgs) -> Result<(), Failure> {
     let sources = tokio::task::spawn_blocking(move || sources::find(&typed)).await??;
     // A pipe has no suffix. As text, the header of a table would become a row.
     if args.overwrite && args.format.is_none() && sources.bytes().is_none() {
-        args.format = app
-            .client()?
-            .list_datasets()
-            .await?
-            .iter()
-            .find(|former| former.sealed && former.name == args.name)
-            .map(|former| former.format);
+        args.format = match app.client()?.get_dataset(&args.name).await {
+            Ok((former, _)) => former.sealed.then_some(former.format),
+            Err(error) if error.refusal() == Refusal::NotFound => None,
+            Err(error) => return Err(error.into()),
+        };
     }
     put_sources(app, args, sources, None).await
 }
