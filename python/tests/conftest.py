@@ -58,8 +58,9 @@ def far_cluster(tmp_path: Path) -> Iterator[vivat.Cluster]:
     yield from started(tmp_path / "far", "unshare", "-m")
 
 
-def started(directory: Path, *before: str) -> Iterator[vivat.Cluster]:
-    words = ["dev", "--masters=1", "--workers=1", "--slots=2", "--port=0", f"--dir={directory}"]
+def started(directory: Path, *before: str, workers: int = 1) -> Iterator[vivat.Cluster]:
+    words = ["dev", "--masters=1", "--slots=2", "--port=0", f"--dir={directory}"]
+    words.append(f"--workers={workers}")
     process = subprocess.Popen([*before, binary(), *words], stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
     try:

@@ -9,12 +9,13 @@ import subprocess
 import threading
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from conftest import started
 from distant_store import Answer, DistantStore, Handler
 
 from vivat.command import binary
@@ -233,6 +234,56 @@ def test_parquet_needs_no_ranges(web: Web, tmp_path: Path) -> None:
     web.file = file.read_bytes()
     urls = [web.url(Habits(ranges), file.name) for ranges in ("ignored", "refused")]
     assert run("sql", f"select k from read_parquet({urls})").split() == ["k", "7", "7"]
+
+
+def test_compressed_parquet_is_named(web: Web, tmp_path: Path) -> None:
+    file = tmp_path / "t.parquet"
+    run("sql", "select 7 as k", f"--output={file}", "--output-format=parquet")
+    web.file = file.read_bytes()
+    url = web.url(Habits(encoding="gzip"), file.name)
+    for words in [
+        ("sql", f"from '{url}'"),
+        ("sql", f"from read_parquet('{url}')"),
+        ("run", "group-by", url, "--format=parquet", "-pkey=k"),
+        ("describe", url),
+    ]:
+        assert "curl --compressed" in run(*words, fails=True), words
+
+
+def test_login_page_is_no_table(web: Web) -> None:
+    web.file = b"\n<!-- v2 -->\n<!DOCTYPE html>\n<html><body>Please log in</body></html>\n"
+    for name in ("t.csv", "t.jsonl", "t.parquet", "export?format=csv"):
+        assert "HTML page" in run("sql", f"from '{web.url(Habits(), name)}'", fails=True), name
+    page = web.url(Habits(), "page")
+    assert "HTML page" in run("sql", f"from read_csv('{page}')", fails=True)
+    assert "Please log in" in run("sql", f"from '{page}'")
+    assert "Please log in" in run("sql", f"from '{web.url(Habits())}'", "--format=text")
+
+    web.file = b"<FORM>,<DATE>\n1,2\n"
+    assert count(web.url(Habits())) == 1
+
+
+def test_all_workers_read_the_answer_that_the_plan_has_got(web: Web, tmp_path: Path) -> None:
+    feed, side = Habits(change="grows"), Habits(change="rewritten")
+    urls = [web.url(feed, f"{number}.csv") for number in range(4)]
+    each = ["each", *urls, f"--side-file=side={web.url(side)}", f"--output={tmp_path}/out"]
+    each += ["--stdout={name}", "--overwrite", "--split-size=1", "--policy=round-robin"]
+    with contextmanager(started)(tmp_path / "dir", workers=2) as cluster:
+        access = [f"--cluster={cluster.address}", f"--identity={cluster.identity}"]
+        # On a busy machine, one worker may take all tasks of a job.
+        for job in range(1, 10):
+            web.requests.clear()
+            run(*each, *access, "--timeout=2m", "--", "cat", "{}", "side")
+            tasks = run("job", "timeline", f"job-{job}", *access, "-ojson")
+            if "worker-1" in tasks and "worker-2" in tasks:
+                break
+        else:
+            pytest.fail("no job has run on both workers")
+
+    assert web.requests == {feed: 4, side: 1}
+    texts = [path.read_text() for path in (tmp_path / "out").rglob("*.csv*")]
+    assert sorted(text.count("grows") for text in texts) == [11, 12, 13, 14]
+    assert {text.count("rewritten,10,11") for text in texts} == {10}
 
 
 def test_object_that_google_would_decompress_is_read(store: DistantStore) -> None:

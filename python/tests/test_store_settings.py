@@ -139,6 +139,25 @@ def test_wrong_setting_is_named_before_any_request(cloud: Cloud) -> None:
     assert not cloud.paths
 
 
+@pytest.mark.parametrize(
+    ("variables", "code"),
+    [
+        (f"{KEYS} AWS_CHECKSUM_ALGORITHM=x", 1),
+        (NO_ROLE, 1),
+        (f"{KEYS} AWS_ENDPOINT_URL=https://store.invalid", 1),
+        (f"{KEYS} AWS_ALLOW_HTTP=false", 6),
+        (f"{NO_ROLE} AWS_PROFILE=login", 6),
+    ],
+)
+def test_wrong_setup_fails_at_once_with_the_exit_code_of_release_0_5(
+    cloud: Cloud, variables: str, code: int
+) -> None:
+    ended = cloud.run(variables, str(binary()), "sql", "from 's3://b/in.csv'")
+    assert ended.returncode == code, ended.stderr
+    assert not re.search(r"\d (attempts|times)", ended.stderr)
+    assert "docs/store-settings.md" in ended.stderr
+
+
 def test_line_ends_and_mistakes_in_unused_settings_do_no_harm(cloud: Cloud) -> None:
     unused = "AWS_WEB_IDENTITY_TOKEN_FILE=gone AWS_TIMEOUT=x AWS_PROFILE=typo"
     assert "no AWS profile" in cloud.read(f"{KEYS} AWS_ACCESS_KEY_ID=own\n AWS_REGION= {unused}")

@@ -121,6 +121,7 @@ impl Worker {
             networks: config.networks,
             secrets: config.secrets,
             own_credentials: config.own_credentials,
+            transport: transport.clone(),
         }));
         let slots = Arc::new(Slots::new(
             services.clone(),
@@ -147,7 +148,9 @@ impl Worker {
             tasks.spawn(metrics::serve(facts, listener, stop.clone()));
         }
         let segments = SegmentServer::new(dir.clone(), watched.clone());
-        let segments = segments.with_transport(blocks.clone(), transport);
+        let segments = segments
+            .with_transport(blocks.clone(), transport)
+            .with_downloads(services.downloads.clone());
         tasks.spawn(serve(
             segments,
             BlockServer::new(blocks.clone(), dir.clone(), attempts.clone(), transport),

@@ -114,11 +114,22 @@ fn input_remarks(job: &JobView) -> Vec<Remark> {
 fn overruled_worker(overruled: OverruledWorker) -> Remark {
     let worker = WorkerId(overruled.worker);
     let witness = WorkerId(overruled.witness);
+    // The report is only a text, like "input changed since it was planned: URL: ...".
+    let is_on_web = overruled
+        .saw
+        .split(": ")
+        .take(2)
+        .any(|part| part.starts_with("http://") || part.starts_with("https://"));
+    let hint = if is_on_web {
+        "the server may answer each request differently; check that this worker reaches both the \
+         server and the other workers"
+    } else {
+        HealthCause::Overruled.hint()
+    };
     let text = format!(
         "{worker} reported \"{}\", but {witness} had no such problem with the same task. The job \
-         went on without {worker}: {}",
-        overruled.saw,
-        HealthCause::Overruled.hint()
+         went on without {worker}: {hint}",
+        overruled.saw
     );
     Remark::new(OVERRULED_WORKER, text)
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::task::JoinError;
 use vivat_shared::cause::{FailureCause, JobFailure};
-use vivat_shared::details::{Details, StoreGivenUp, StoreOutage};
+use vivat_shared::details::{Details, StoreGivenUp, StoreOutage, WrongSetup};
 use vivat_shared::features::LACKS_TABLES;
 use vivat_shared::files::CLOSED_TO_JOBS;
 use vivat_shared::health::describe_ms;
@@ -263,6 +263,13 @@ pub fn hint_of(cause: &FailureCause) -> String {
     }
     if matches!(cause, FailureCause::Refused { detail } if detail == LACKS_TABLES) {
         return "start a worker of the whole `vivat`, and retry the job".to_owned();
+    }
+    if let FailureCause::InputUnreachable { detail, .. }
+    | FailureCause::InputUnreadable { detail, .. }
+    | FailureCause::OutputUnwritable { detail, .. } = cause
+        && WrongSetup::is_told_by(detail)
+    {
+        return "see docs/store-settings.md; on a cluster, the workers' settings count".to_owned();
     }
     if matches!(
         cause,

@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 use vivat_proto::v1;
 use vivat_shared::attempt::{Counters, counters};
-use vivat_shared::details::OverruledWorker;
+use vivat_shared::details::{OverruledWorker, SlowJoin};
 use vivat_shared::ids::WorkerId;
+use vivat_shared::view::AttemptStatus;
 
 use super::*;
 
@@ -48,6 +49,32 @@ fn of(reason: PassedOver, display: &str, offset: u64) -> SkippedRecord {
 
 fn texts(job: &JobView) -> Vec<String> {
     passed_over(job).iter().map(InputRemark::text).collect()
+}
+
+#[test]
+fn slow_join_is_remarked_once_from_running_or_finished_tasks() {
+    let task = SlowJoin {
+        text: "the join has no equality".to_owned(),
+        elapsed_ms: 6_000,
+    };
+    let count = |job: &JobView| crate::slow_joins::remarks(job).len();
+    let mut job = job(&[], Vec::new());
+    job.started_at_ms = Some(0);
+    job.details.add(&task);
+    assert_eq!(count(&job), 0);
+    job.details.add(&task);
+    assert_eq!(count(&job), 1);
+    job.finished_at_ms = Some(7_000);
+    assert_eq!(count(&job), 0, "the tasks ran side by side");
+
+    job.statuses.push(AttemptStatus {
+        attempt: "job-1.0.0.reduce-0.1".parse().unwrap(),
+        worker: WorkerId(1),
+        text: format!("{}{}", SlowJoin::STATUS_PREFIX, task.text),
+    });
+    assert_eq!(count(&job), 1);
+    job.finished_at_ms = None;
+    assert_eq!(count(&job), 1);
 }
 
 fn long_from_now() -> Instant {
@@ -207,4 +234,18 @@ fn remark_on_an_overruled_worker_names_both_workers_and_what_was_seen() {
     let text = remarks[0].with_names(&[(WorkerId(2), "attic".to_owned())].into());
     let begins = "worker-1 reported \"input not found: /nas/in\", but attic (worker-2) had no";
     assert!(text.starts_with(begins), "{text}");
+}
+
+#[test]
+fn remark_on_a_changed_feed_blames_no_mount() {
+    for (path, is_local) in [("/nas/in", true), ("https://example.org/feed", false)] {
+        let mut job = job(&[], Vec::new());
+        job.details.add(&OverruledWorker {
+            worker: 1,
+            saw: format!("input changed since it was planned: {path}: it has grown"),
+            witness: 2,
+        });
+        let text = all(&job, &[])[0].with_names(&[].into());
+        assert_eq!(text.contains("mount"), is_local, "{text}");
+    }
 }

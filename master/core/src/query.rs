@@ -10,7 +10,7 @@ use vivat_shared::attempt::{
 };
 use vivat_shared::compat;
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock};
-use vivat_shared::details::Details;
+use vivat_shared::details::{Details, DownloadHolder, DownloadSource, ScheduledRun};
 use vivat_shared::features::Feature;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{
@@ -41,6 +41,18 @@ pub struct Reconciliation {
     pub unknown: Vec<AttemptId>,
 }
 
+/// Returns the other workers whose plans have downloaded web files for a job.
+fn download_sources(state: &State, job: &Job, reader: WorkerId) -> Vec<DownloadSource> {
+    let holders = job.reported.lasting.all::<DownloadHolder>();
+    holders
+        .filter_map(|holder| state.worker(WorkerId(holder.worker)))
+        .filter(|holder| holder.id != reader && holder.is_registered())
+        .map(|holder| DownloadSource {
+            address: holder.info.address.clone(),
+        })
+        .collect()
+}
+
 /// Returns what a worker needs to run a granted attempt; `None` if the attempt is not granted.
 #[must_use]
 pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
@@ -63,6 +75,7 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
         Details::default()
     };
     details.extend(grant_terms(state, job, attempt.task, granted.worker.worker));
+    details.extend(download_sources(state, job, granted.worker.worker));
     let work = match kind {
         TaskKind::Plan if has_stages => Work::PlanStages(PlanWork {
             datasets: job.datasets.clone(),
@@ -134,16 +147,19 @@ fn all_have(state: &State, job: &Job, feature: Feature) -> bool {
     })
 }
 
-/// Returns what to report about a job's end.
+/// Returns what to report about a job's end, or about the run that it holds up.
 fn notify_work(state: &State, job: &Job, attempt: AttemptId) -> Option<Assignment> {
     let notice = job.notice.as_ref()?;
     let (live, _) = notice.live(job.id)?;
-    let Life::Ended(ended) = &job.life else {
-        return None;
-    };
-    let reason = match &ended.end {
-        JobEnd::Failed(failure) => failure.describe(job.id),
-        JobEnd::Succeeded | JobEnd::Cancelled => String::new(),
+    let (reason, at_ms) = match &job.life {
+        Life::Active(_) => {
+            let reason = format!("the next run is overdue, because {} has not ended", job.id);
+            (reason, state.now_ms)
+        }
+        Life::Ended(ended) => match &ended.end {
+            JobEnd::Failed(failure) => (failure.describe(job.id), ended.at_ms),
+            JobEnd::Succeeded | JobEnd::Cancelled => (String::new(), ended.at_ms),
+        },
     };
     let event = JobEvent {
         id: EventId {
@@ -154,7 +170,7 @@ fn notify_work(state: &State, job: &Job, attempt: AttemptId) -> Option<Assignmen
         name: job.spec.name.clone(),
         state: job.state(),
         reason,
-        at_ms: ended.at_ms,
+        at_ms,
         output: job.spec.output.display(job.id),
     };
     let notify = job.spec.notify.clone()?;
@@ -162,7 +178,7 @@ fn notify_work(state: &State, job: &Job, attempt: AttemptId) -> Option<Assignmen
     (live == attempt).then_some(Assignment {
         attempt,
         work,
-        details: Details::default(),
+        details: job.reported.lasting.all::<ScheduledRun>().collect(),
     })
 }
 

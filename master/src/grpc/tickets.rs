@@ -12,6 +12,7 @@ use vivat_proto::v1;
 use vivat_shared::attempt::{Broadcast, Work};
 use vivat_shared::caller::{Caller, Principal};
 use vivat_shared::dataset::Holder;
+use vivat_shared::details::{DownloadSource, DownloadTicket};
 use vivat_shared::features::{Feature, Features};
 use vivat_shared::identity::Role;
 use vivat_shared::ids::{DatasetId, JobId};
@@ -93,7 +94,7 @@ impl Services {
     }
 
     /// Returns the ticket with which a worker fetches the segments of a job from other workers. It
-    /// is empty for callers that need none. Check first that the caller runs a reduce of the job.
+    /// is empty for callers that need none. Check first that the caller runs a task of the job.
     pub(super) fn segment_ticket(&self, caller: &Caller, job: JobId) -> Result<Bytes, Status> {
         let Caller::Known(identity) = caller else {
             return Ok(Bytes::new());
@@ -104,6 +105,22 @@ impl Services {
         };
         let written = ticket.write_for(self.authority()?, ATTEMPT_LIFE);
         written.map(Into::into).map_err(|error| unsigned(&error))
+    }
+
+    /// Adds a ticket to the attempts that may read the downloads of other workers.
+    pub(super) fn add_download_tickets(
+        &self,
+        caller: &Caller,
+        delivery: &mut Delivery,
+    ) -> Result<(), Status> {
+        for assignment in &mut delivery.assignments {
+            if assignment.details.get::<DownloadSource>().is_some() {
+                let job = assignment.attempt.job();
+                let ticket = self.segment_ticket(caller, job)?.to_vec();
+                assignment.details.add(&DownloadTicket { ticket });
+            }
+        }
+        Ok(())
     }
 
     /// Returns true if workers must show tickets to one another.

@@ -217,10 +217,11 @@ impl WorkerService for Services {
             }),
             wait: Duration::from_millis(u64::from(request.wait_ms)),
         };
-        let delivery = leader
+        let mut delivery = leader
             .pull(worker, pull)
             .await
             .map_err(|error| self.status(error))?;
+        self.add_download_tickets(&caller, &mut delivery)?;
         let tickets = self.attempt_tickets(&caller, &delivery)?;
         let Delivery {
             assignments,

@@ -45,6 +45,22 @@ pub const RULES: &[(&str, &[Rule])] = &[
         ],
     ),
     (
+        "vivat.v1.KeyService",
+        &[("FindKey", &[Submitter]), ("ListKeyUsage", &[Reader])],
+    ),
+    (
+        "vivat.v1.ScheduleService",
+        &[
+            ("PutSchedule", &[Submitter]),
+            ("ListSchedules", &[Reader]),
+            ("GetSchedule", &[Reader]),
+            ("PauseSchedule", &[Submitter]),
+            ("ResumeSchedule", &[Submitter]),
+            ("RunSchedule", &[Submitter]),
+            ("RemoveSchedule", &[Submitter]),
+        ],
+    ),
+    (
         "vivat.v1.ClusterService",
         &[
             ("GetClusterStatus", &[Reader, Worker, Master]),
@@ -131,6 +147,7 @@ pub const RULES: &[(&str, &[Rule])] = &[
             ("ProbeSegments", &[Master]),
             ("CopySegments", &[Master]),
             ("Ping", &[Worker]),
+            ("ReadDownload", &[Worker]),
         ],
     ),
     (

@@ -5,6 +5,7 @@
 //! programs, side files, broadcasts and the masks of secrets. It calls no step.
 
 pub(crate) mod broadcast;
+pub(crate) mod downloads;
 mod fault;
 pub(crate) mod log;
 mod masks;

@@ -11,6 +11,7 @@ use vivat_files::secrets::JobSecrets;
 use vivat_shared::attempt::Work;
 use vivat_shared::notify::Notify;
 
+use super::downloads::downloads;
 use super::services::Services;
 use crate::held::Grant;
 
@@ -49,9 +50,8 @@ impl Services {
 
     /// Returns the stores as an attempt's job may reach them.
     pub(crate) fn stores(&self, grant: &Grant) -> Arc<Stores> {
-        let downloads = self.downloads.for_job(grant.attempt.job(), grant.retries);
         let stores = self.default_stores.for_job(self.secrets(grant));
-        Arc::new(stores.with_downloads(downloads))
+        Arc::new(stores.with_downloads(downloads(self, grant)))
     }
 
     /// Stops an attempt and has it handed back, if a secret of its job is gone for its owner.

@@ -11,6 +11,7 @@ use vivat_engine::SegmentCompression;
 use vivat_files::remote::{Downloads, Stores, Waiting};
 use vivat_files::rules::Rules;
 use vivat_files::secrets::{OwnCredentials, Secrets};
+use vivat_ground::Transport;
 use vivat_shared::ids::JobId;
 use vivat_shared::networks::Networks;
 
@@ -23,6 +24,7 @@ use crate::blocks::Blocks;
 use crate::datasets::{BlockLists, Replicator};
 use crate::dir::WorkerDir;
 use crate::held::{Grant, ShortWork};
+use crate::holders::Holders;
 use crate::shared_attempts::SharedAttempts;
 
 /// The memory of the spare slot. It is part of what a worker needs beyond `--memory`.
@@ -53,7 +55,9 @@ pub(crate) struct Services {
     pub(super) broadcasts: Broadcasts,
     pub(super) side_files: SideFileCache,
     pub(super) masks: MaskCache,
-    pub(super) downloads: Downloads,
+    pub(crate) downloads: Downloads,
+    /// The channels over which it reads the downloads of other workers.
+    pub(super) planners: Arc<Holders>,
 }
 
 /// What [`Services`] are created from.
@@ -72,6 +76,7 @@ pub(crate) struct ServicesConfig {
     pub(crate) networks: Networks,
     pub(crate) secrets: Secrets,
     pub(crate) own_credentials: OwnCredentials,
+    pub(crate) transport: Transport,
 }
 
 impl Services {
@@ -98,6 +103,7 @@ impl Services {
             side_files: SideFileCache::default(),
             masks: MaskCache::default(),
             downloads: Downloads::new(move |job| dir.job_scratch(job)),
+            planners: Arc::new(Holders::new(config.transport)),
         }
     }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use vivat_engine::{InputOpener, InputReader};
 use vivat_files::datasets::PlannedFile;
+use vivat_files::remote::{Location, Scheme};
 use vivat_files::source::list_remote;
 use vivat_mapreduce::SideFiles;
 use vivat_shared::attempt::InputFile;
@@ -150,6 +151,15 @@ pub(crate) fn describe_url(attempt: &Attempt<'_>, file: &SideFile) -> Result<Inp
     let listed = list_remote(&attempt.stores(), &file.location, &attempt.waiting())
         .map_err(|cause| attempt.unless_stopped(cause))?;
     Ok(single_file(listed, &file.location.display)?.file)
+}
+
+/// Lets a plan download the side files that need a copy, so that all workers get the same bytes.
+pub(crate) fn download_side_files(attempt: &Attempt<'_>) {
+    for file in &attempt.spec.side_files {
+        if Location::parse(&file.location.path).is_ok_and(|url| url.scheme == Scheme::Web) {
+            let _told_by_tasks = describe_url(attempt, file);
+        }
+    }
 }
 
 fn open_url(attempt: &Attempt<'_>, file: &SideFile) -> Result<(Box<dyn InputReader>, u64), Fault> {

@@ -33,14 +33,21 @@ pub(crate) fn input_fingerprint(
             &relisted
         }
     };
+    // All are described before one without a version ends this: the plan thereby downloads those
+    // that need a copy. A dataset never changes, and the job is bound to its id.
+    let side_files: Vec<_> = attempt
+        .spec
+        .side_files
+        .iter()
+        .filter(|file| file.location.dataset().is_none())
+        .map(|file| describe_side_file(attempt, file))
+        .collect();
     let mut hash = Xxh3::new();
     for input in inputs {
         hash_file(&mut hash, &input.file)?;
     }
-    // A dataset never changes, and the job is bound to its id.
-    let side_files = attempt.spec.side_files.iter();
-    for file in side_files.filter(|file| file.location.dataset().is_none()) {
-        hash_file(&mut hash, &describe_side_file(attempt, file)?)?;
+    for file in side_files {
+        hash_file(&mut hash, &file?)?;
     }
     Some(hash.digest())
 }

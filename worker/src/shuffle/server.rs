@@ -1,6 +1,6 @@
-//! Serves segments to other workers, and checks and copies segments for the leader.
+//! Serves segments and downloads to other workers, and checks and copies segments for the leader.
 //!
-//! Requests contain only ids; the paths are made here. A limited number of blocking threads read
+//! Requests contain no paths: those are made here. A limited number of blocking threads read
 //! the files. A slow reader ties up one of these threads until it finishes or disconnects.
 
 use std::io::ErrorKind;
@@ -14,6 +14,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use vivat_engine::segment::open_run;
 use vivat_engine::{SegmentError, SegmentFile, verify};
 use vivat_failpoint::point;
+use vivat_files::remote::Downloads;
 use vivat_ground::{Threads, Transport};
 use vivat_proto::error::{collect, narrow, required, status};
 use vivat_proto::v1;
@@ -44,6 +45,7 @@ pub(crate) struct SegmentServer {
     tickets: Option<TicketCheck>,
     /// The channels to workers whose segments it copies.
     holders: Holders,
+    downloads: Downloads,
 }
 
 /// A request, decoded.
@@ -69,6 +71,7 @@ impl SegmentServer {
             streams: Arc::new(Semaphore::new(SERVED_STREAMS_MAX)),
             tickets: None,
             holders: Holders::new(Transport::default()),
+            downloads: Downloads::default(),
         }
     }
 
@@ -80,6 +83,11 @@ impl SegmentServer {
             holders: Holders::new(transport.clone()),
             ..self
         }
+    }
+
+    /// Sets the copies of web files that it serves.
+    pub(crate) fn with_downloads(self, downloads: Downloads) -> Self {
+        Self { downloads, ..self }
     }
 
     /// Returns a server whose streams are all in use.
@@ -112,7 +120,9 @@ impl SegmentService for SegmentServer {
             let mut number = 0;
             // A reader that has vanished sends no more requests.
             while let Ok(Some(request)) = orders.message().await {
-                let admitted = check.as_mut().map_or(Ok(()), |it| it.admit(&request));
+                let admitted = check
+                    .as_mut()
+                    .map_or(Ok(()), |it| it.admit(JobId(request.job), &request.ticket));
                 let answered = match admitted {
                     Ok(()) => answer(&dir, &turns, number, request, &answers).await,
                     Err(refusal) => Err(refusal),
@@ -178,6 +188,30 @@ impl SegmentService for SegmentServer {
         let copied = source.copy_to(&self.dir, &maps).await?;
         let copied = copied.into_iter().map(Into::into).collect();
         Ok(Response::new(v1::CopySegmentsResponse { copied }))
+    }
+
+    async fn read_download(
+        &self,
+        request: Request<v1::ReadDownloadRequest>,
+    ) -> Result<Response<v1::ReadDownloadResponse>, Status> {
+        let (_, extensions, request) = request.into_parts();
+        let job = JobId(request.job);
+        if let Some(tickets) = &self.tickets
+            && let Some(mut check) = tickets.for_caller(vivat_ground::caller(&extensions)?)
+        {
+            check.admit(job, &request.ticket)?;
+        }
+
+        let downloads = self.downloads.for_job(job, request.retries);
+        let read = move || downloads.read_piece(&request.url, request.offset);
+        let piece = self.dir.threads().run(read).await??;
+        let piece = piece.ok_or_else(|| Status::not_found("the file has no copy here"))?;
+        Ok(Response::new(v1::ReadDownloadResponse {
+            data: piece.data,
+            bytes: piece.stat.bytes,
+            crc32c: piece.crc32c,
+            version: piece.stat.version,
+        }))
     }
 
     async fn ping(

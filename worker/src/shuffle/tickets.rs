@@ -6,7 +6,6 @@
 use tonic::Status;
 use vivat_ground::Transport;
 use vivat_identity::{Keyring, SegmentTicket};
-use vivat_proto::v1;
 use vivat_shared::caller::Caller;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::JobId;
@@ -53,8 +52,7 @@ pub(super) struct StreamCheck {
 
 impl StreamCheck {
     /// Refuses a request without a valid ticket for the job.
-    pub(super) fn admit(&mut self, request: &v1::FetchSegmentsRequest) -> Result<(), Status> {
-        let job = JobId(request.job);
+    pub(super) fn admit(&mut self, job: JobId, shown: &[u8]) -> Result<(), Status> {
         if self.admitted == Some(job) || !self.check.blocks.needs_tickets() {
             return Ok(());
         }
@@ -62,7 +60,7 @@ impl StreamCheck {
             worker: &self.worker,
             job,
         };
-        match ticket.check(&request.ticket, &self.check.keyring) {
+        match ticket.check(shown, &self.check.keyring) {
             Ok(()) => {
                 self.admitted = Some(job);
                 Ok(())

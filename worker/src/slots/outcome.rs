@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use vivat_shared::attempt::{AttemptFailure, Outcome, Work};
 use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::compat;
-use vivat_shared::details::{DiscardedPlan, NoCommandBegun};
+use vivat_shared::details::{DiscardedPlan, NoCommandBegun, WrongSetup};
 use vivat_shared::ids::TaskKind;
 use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
 use vivat_shared::stage::ReplanReason;
 use vivat_shared::timeline::KillReason;
 
 use super::Slots;
+use crate::attempt::downloads::tell_downloads;
 use crate::attempt::log::{KeptLog, keep_log};
 use crate::attempt::slot::Slot;
 use crate::attempt::{CAUSE_BYTES_MAX, Fault, clip};
@@ -45,6 +46,7 @@ impl Slots {
             Err(panic) => self.panicked(&grant, log.secrets.mask(&panic), slot.cell),
         };
         tell_about_stores(&grant, &outcome);
+        tell_downloads(&self.services, &grant);
         keep_log(&self.services, &grant, log, &mut outcome);
         if let Outcome::Failed(failure) = &outcome {
             // The next pull must say so if the disk is full, or it would bring the next failure.
@@ -144,6 +146,12 @@ fn failed(grant: &Grant, mut cause: FailureCause, mut output_tail: String) -> Ou
     | FailureCause::Internal { detail } = &mut cause
     {
         clip(detail, CAUSE_BYTES_MAX);
+    }
+    if let FailureCause::InputUnreachable { detail, .. }
+    | FailureCause::OutputUnwritable { detail, .. } = &cause
+        && WrongSetup::is_told_by(detail)
+    {
+        grant.tell(&WrongSetup {});
     }
     if let FailureCause::OutputConflict(conflict) = &cause {
         grant.tell(conflict);

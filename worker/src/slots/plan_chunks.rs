@@ -14,6 +14,7 @@ use vivat_shared::attempt::{Outcome, PlanChunk};
 use vivat_shared::health::Wait;
 use vivat_shared::ids::AttemptId;
 
+use crate::attempt::downloads::tell_downloads;
 use crate::attempt::{Fault, Services};
 use crate::held::Grant;
 use crate::leader::is_stale;
@@ -32,6 +33,7 @@ pub(super) async fn send_chunk(
     if seal.is_some() {
         grant.check_plan_was_served()?;
         grant.tell_answered_stores();
+        tell_downloads(services, grant);
     }
     let (files, splits) = chunk_to_wire(content);
     let request = v1::AppendPlanRequest {

@@ -1,4 +1,4 @@
-//! Tells a webhook or a command that a job has ended.
+//! Tells a webhook or a command that a job has ended, or that it holds up its schedule.
 //!
 //! An attempt may be repeated. The event and its id stay the same, so the receiver can recognize a
 //! repetition.
@@ -10,6 +10,7 @@ use vivat_engine::EngineError;
 use vivat_files::remote::RemoteError;
 use vivat_shared::attempt::Outcome;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::ScheduledRun;
 use vivat_shared::notify::{JobEvent, Notify};
 use vivat_shared::shown::with_sources;
 
@@ -31,11 +32,16 @@ struct Message<'t> {
     /// Milliseconds since 1970.
     at: u64,
     output: &'t str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule: Option<&'t str>,
+    /// The job's due time, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due: Option<u64>,
 }
 
 impl Message<'_> {
-    fn variables(&self) -> [(&'static str, String); 7] {
-        [
+    fn variables(&self) -> Vec<(&'static str, String)> {
+        let mut variables = vec![
             ("VIVAT_EVENT_ID", self.event_id.clone()),
             ("VIVAT_JOB_ID", self.job_id.clone()),
             ("VIVAT_JOB_NAME", self.name.to_owned()),
@@ -43,7 +49,13 @@ impl Message<'_> {
             ("VIVAT_JOB_REASON", self.reason.to_owned()),
             ("VIVAT_JOB_AT", self.at.to_string()),
             ("VIVAT_JOB_OUTPUT", self.output.to_owned()),
-        ]
+        ];
+        variables.extend(
+            self.schedule
+                .map(|name| ("VIVAT_SCHEDULE", name.to_owned())),
+        );
+        variables.extend(self.due.map(|due| ("VIVAT_SCHEDULE_DUE", due.to_string())));
+        variables
     }
 }
 
@@ -52,14 +64,22 @@ pub(crate) fn run(
     notify: &Notify,
     event: &JobEvent,
 ) -> Result<Outcome, Fault> {
+    let run = attempt.grant.details.get::<ScheduledRun>();
+    let state = match &run {
+        Some(run) if run.is_refused => "refused",
+        Some(_) if !event.state.is_final() => "overdue",
+        Some(_) | None => event.state.word(),
+    };
     let message = Message {
         event_id: event.id.to_string(),
         job_id: event.id.job.to_string(),
         name: &event.name,
-        state: event.state.word(),
+        state,
         reason: &event.reason,
         at: event.at_ms,
         output: &event.output,
+        schedule: run.as_ref().map(|run| run.schedule.as_str()),
+        due: run.as_ref().map(|run| run.due_ms),
     };
     let body = serde_json::to_vec(&message).map_err(|error| notify_fault(&error.to_string()))?;
     match notify {

@@ -202,6 +202,13 @@ impl SegmentService for Service {
         Err(Status::unimplemented("nothing is copied here"))
     }
 
+    async fn read_download(
+        &self,
+        _request: Request<v1::ReadDownloadRequest>,
+    ) -> Result<Response<v1::ReadDownloadResponse>, Status> {
+        Err(Status::unimplemented("nothing is downloaded here"))
+    }
+
     async fn ping(
         &self,
         _request: Request<v1::PingRequest>,

@@ -5,7 +5,7 @@
 //! absence never overrules presence.
 
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{Absence, Inputs, OverruledWorker, StoreOutage};
+use vivat_shared::details::{Absence, Inputs, OverruledWorker, StoreOutage, WrongSetup};
 use vivat_shared::features::Feature;
 use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerId};
 use vivat_shared::limits::STATUS_BYTES_MAX;
@@ -18,7 +18,7 @@ use crate::level::Level;
 use crate::state::{Claim, Job, Opinion, Overruling, State, must_not_repeat, others_to_ask};
 
 /// Records a failure as an opinion, and returns how it counts while another worker is asked.
-/// Returns `None` if the failure is the last word.
+/// Returns `None` if the failure is the last word, and counts as its cause says.
 pub(super) fn doubt_failure(
     state: &mut State,
     task: TaskId,
@@ -26,14 +26,20 @@ pub(super) fn doubt_failure(
     cause: &FailureCause,
     run: &RunReport,
 ) -> Option<Charge> {
-    let subject = bounded(cause.machine_subject()?);
+    let is_wrong_setup = run.details.get::<WrongSetup>().is_some();
+    let subject = if is_wrong_setup && let FailureCause::InputUnreachable { path, .. } = cause {
+        bounded(path)
+    } else {
+        bounded(cause.machine_subject()?)
+    };
     // A store that is away is away for everybody.
     if state.level < Level::V0_6 || run.details.get::<StoreOutage>().is_some() {
         return None;
     }
     let job = state.job(task.round.job)?;
     if must_not_repeat(job, task, run) || is_last_word(state, job, task, worker, &subject) {
-        return None;
+        // Its cause would allow further attempts, but they would meet the same setup.
+        return is_wrong_setup.then_some(Charge::Final);
     }
 
     let is_missing = matches!(
@@ -206,7 +212,7 @@ fn refuted_subject<'o>(opinion: &'o Opinion, accepted: &RunReport) -> Option<&'o
 fn overrule(state: &mut State, job: JobId, opinion: &Opinion, subject: &str, witness: WorkerId) {
     let worker = opinion.worker;
     let age_ms = state.age_ms;
-    // A web server may answer each request differently, while the planner reads its own copy.
+    // A worker that cannot get the planner's copy asks the server, whose answer may have changed.
     let is_on_web = subject.starts_with("http://") || subject.starts_with("https://");
     let may_be_at_fault = !is_on_web || opinion.claim == Claim::Unreached;
     // A place may have been filled since, and a store may have come back.

@@ -12,7 +12,7 @@ use vivat_core::State;
 use vivat_core::command::{Command, Event};
 use vivat_core::health::{Checks, Watch};
 use vivat_shared::details::{
-    Absence, GrantTerms, NoCommandBegun, OverruledWorker, StoreAnswered, StoreOutage,
+    Absence, GrantTerms, NoCommandBegun, OverruledWorker, StoreAnswered, StoreOutage, WrongSetup,
 };
 use vivat_shared::health::{Stillness, Wait};
 use vivat_shared::run_time::RunReport;
@@ -63,6 +63,9 @@ pub(super) fn with_faults(mut run: RunReport, words: &Words<'_>) -> RunReport {
     if words.has("answered") {
         let store = STORE.to_owned();
         run.details.add(&StoreAnswered { store });
+    }
+    if words.has("wrong-setup") {
+        run.details.add(&WrongSetup {});
     }
     if words.has("unbegun") {
         run.details.add(&NoCommandBegun {});

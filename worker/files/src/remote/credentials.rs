@@ -85,6 +85,8 @@ impl ExplainingClient {
             let detail = self.describe_failure(&format!(" ({error})"));
             if matches!(error, RemoteError::Refused { .. }) {
                 RemoteError::Refused { detail }
+            } else if matches!(error, RemoteError::WrongSetup { .. }) {
+                RemoteError::WrongSetup { detail }
             } else {
                 RemoteError::Temporary { detail }
             }

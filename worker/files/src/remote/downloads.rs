@@ -1,9 +1,8 @@
 //! Fetches a web file once for a job, if it has no ranges or no stable version.
 //!
-//! The plan downloads the file, and notes the size and checksum of what it has read. All tasks on
-//! that worker read its copy. Another worker downloads a copy of its own, and uses it only if it
-//! has the same bytes. Otherwise the task fails there as a changed input, and the masters ask the
-//! planner before they believe that. So a job never combines two different answers.
+//! The plan downloads the file, and notes the size and checksum of what it has read. All tasks read
+//! that copy: another worker takes it from the planner. Only if that fails does it ask the server,
+//! and it uses the answer only if that has the same bytes. So a job never combines two answers.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -15,11 +14,13 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use vivat_engine::{InputError, InputProblem, InputReader};
 use vivat_shared::ids::JobId;
+use vivat_shared::limits::STREAM_CHUNK_BYTES;
 
 use super::error::RemoteError;
 use super::location::Scheme;
 use super::object::{ObjectStat, RemoteObject};
 use super::page::{COUNTED, Probe};
+use super::peers::{DownloadPiece, Peer, copy_from};
 use super::spool::{Download, Spool, disk_error};
 use super::tries::retry_for;
 use super::waiting::Waiting;
@@ -29,6 +30,9 @@ const SAMPLE_BYTES_MAX: u64 = 16 << 20;
 
 /// A job, and how often it was retried. A retry fetches its files anew.
 type Run = (JobId, u32);
+/// A URL, with a checksum if the copy was made for a task. A plan that was given up may have left
+/// another answer on the same worker.
+type CopyKey = (String, Option<u32>);
 type MakeDirectory = dyn Fn(JobId) -> io::Result<PathBuf> + Send + Sync;
 
 /// The copies of web files, as one job sees them. Clones share them.
@@ -37,6 +41,7 @@ pub struct Downloads {
     runs: Arc<Mutex<HashMap<Run, Arc<Copies>>>>,
     make_directory: Arc<MakeDirectory>,
     run: Run,
+    peers: Arc<[Box<dyn Peer>]>,
     purpose: Purpose,
 }
 
@@ -52,7 +57,7 @@ pub(crate) enum Purpose {
 
 struct Copies {
     spool: Spool,
-    by_url: Mutex<HashMap<String, Arc<OnceCell<Download>>>>,
+    by_url: Mutex<HashMap<CopyKey, Arc<OnceCell<Download>>>>,
 }
 
 /// What a plan notes about a remote file.
@@ -113,6 +118,7 @@ impl Downloads {
             runs: Arc::default(),
             make_directory: Arc::new(make_directory),
             run: (JobId(0), 0),
+            peers: Arc::default(),
             purpose: Purpose::Read,
         }
     }
@@ -126,6 +132,32 @@ impl Downloads {
         }
     }
 
+    /// Asks these workers for a copy before it asks the server.
+    #[must_use]
+    pub fn with_peers(self, peers: Arc<[Box<dyn Peer>]>) -> Self {
+        Self { peers, ..self }
+    }
+
+    /// Returns true if the job may have copies on this worker.
+    pub fn has_copies(&self) -> bool {
+        self.runs.lock().contains_key(&self.run)
+    }
+
+    /// Reads a piece for a [`Peer`]. Returns `None` if no listing has copied the file here.
+    pub fn read_piece(&self, url: &str, offset: u64) -> io::Result<Option<DownloadPiece>> {
+        let Some(download) = self.kept(url) else {
+            return Ok(None);
+        };
+        let mut data = vec![0; STREAM_CHUNK_BYTES];
+        let count = download.read_at(&mut data, offset)?;
+        data.truncate(count);
+        Ok(Some(DownloadPiece {
+            data: data.into(),
+            stat: download.stat,
+            crc32c: download.crc32c,
+        }))
+    }
+
     /// Frees the copies of jobs that have ended.
     pub fn forget(&self, jobs: &[JobId]) {
         self.runs.lock().retain(|(job, _), _| !jobs.contains(job));
@@ -136,6 +168,16 @@ impl Downloads {
         let page = object.page()?;
         if let Some(download) = self.kept(&page.url) {
             return Ok(Found::from_download(&download, false));
+        }
+
+        // Later plans, and tasks with side files, must see what the first plan has seen.
+        if !self.peers.is_empty() {
+            let copies = self.copies()?;
+            if let Some(download) = copy_from(&self.peers, &page.url, None, &copies.spool).await? {
+                let cell = copies.cell(&page.url, None);
+                let download = cell.get_or_init(|| std::future::ready(download)).await;
+                return Ok(Found::from_download(download, false));
+            }
         }
 
         let (body, has_ranges) = match page.probe().await? {
@@ -159,22 +201,43 @@ impl Downloads {
         }
 
         let copies = self.copies()?;
-        let cell = copies.cell(&page.url);
+        let cell = copies.cell(&page.url, None);
         let download = cell.get_or_try_init(|| copies.spool.keep(body)).await?;
         Ok(Found::from_download(download, has_ranges))
     }
 
     /// Returns the copy of a file. Of the tasks that miss it at once, only one downloads it.
-    async fn fetch(&self, object: &RemoteObject) -> Result<Download, RemoteError> {
+    async fn fetch(
+        &self,
+        object: &RemoteObject,
+        crc32c: Option<u32>,
+    ) -> Result<Download, RemoteError> {
         let (page, copies) = (object.page()?, self.copies()?);
-        let (cell, spool) = (copies.cell(&page.url), &copies.spool);
+        if let Some(download) = self.kept(&page.url)
+            && crc32c == Some(download.crc32c)
+        {
+            return Ok(download);
+        }
+
+        let (cell, spool) = (copies.cell(&page.url, crc32c), &copies.spool);
         let download = move || async move { spool.keep(page.open().await?).await };
-        cell.get_or_try_init(|| retry_for(download)).await.cloned()
+        let copy = move || async move {
+            match copy_from(&self.peers, &page.url, crc32c, spool).await? {
+                Some(copy) => Ok(copy),
+                None => Box::pin(retry_for(download)).await,
+            }
+        };
+        cell.get_or_try_init(copy).await.cloned()
     }
 
     fn kept(&self, url: &str) -> Option<Download> {
         let copies = self.runs.lock().get(&self.run)?.clone();
-        copies.by_url.lock().get(url)?.get().cloned()
+        copies
+            .by_url
+            .lock()
+            .get(&(url.to_owned(), None))?
+            .get()
+            .cloned()
     }
 
     fn copies(&self) -> Result<Arc<Copies>, RemoteError> {
@@ -216,10 +279,10 @@ impl Downloads {
 }
 
 impl Copies {
-    fn cell(&self, url: &str) -> Arc<OnceCell<Download>> {
+    fn cell(&self, url: &str, crc32c: Option<u32>) -> Arc<OnceCell<Download>> {
         self.by_url
             .lock()
-            .entry(url.to_owned())
+            .entry((url.to_owned(), crc32c))
             .or_default()
             .clone()
     }
@@ -241,7 +304,7 @@ impl DownloadedFile {
     fn fetch_planned(&self) -> Result<Download, InputError> {
         let download = self
             .waiting
-            .wait(self.downloads.fetch(&self.object))
+            .wait(self.downloads.fetch(&self.object, self.crc32c))
             .map_err(|_| InputError::Stopped)??;
         if download.stat.bytes != self.planned.bytes {
             return Err(InputError::Problem(InputProblem::SizeChanged {

@@ -32,6 +32,12 @@ pub enum RemoteError {
         /// What the store said.
         detail: String,
     },
+    /// A setting or a certificate keeps this machine from reaching the server. No retry helps.
+    #[error("{detail}")]
+    WrongSetup {
+        /// What is wrong, with one of the prefixes of [`vivat_shared::details::WrongSetup`].
+        detail: String,
+    },
     /// This worker's settings forbid the address. Another worker may allow it.
     #[error("{detail}")]
     Closed {
@@ -303,9 +309,9 @@ impl RemoteError {
         let path = display.to_owned();
         match self {
             Self::NotFound => FailureCause::InputNotFound { path },
-            Self::Temporary { detail } | Self::LocalDisk { detail } => {
-                FailureCause::InputUnreachable { path, detail }
-            }
+            Self::Temporary { detail }
+            | Self::LocalDisk { detail }
+            | Self::WrongSetup { detail } => FailureCause::InputUnreachable { path, detail },
             Self::Closed { detail } => FailureCause::Refused {
                 detail: format!("{path}: {detail}"),
             },
@@ -342,6 +348,7 @@ impl From<RemoteError> for InputError {
             RemoteError::NotFound => Self::Io(io::ErrorKind::NotFound.into()),
             RemoteError::Temporary { detail }
             | RemoteError::Closed { detail }
+            | RemoteError::WrongSetup { detail }
             | RemoteError::LocalDisk { detail } => Self::Unreachable { detail },
             RemoteError::Denied { .. }
             | RemoteError::Refused { .. }

@@ -18,6 +18,7 @@ use vivat_shared::networks::Networks;
 use super::breaker::{Breaker, GuardedClient};
 use super::error::RemoteError;
 use super::object::{ANSWER_TIMEOUT, ObjectStat, STALL_TIMEOUT};
+use super::spool::PieceSource;
 use super::web::{READ_TIMEOUT, client};
 
 /// Version prefix for a page whose server sends no size. Ledgers and records contain it.
@@ -154,8 +155,18 @@ impl Body {
         Ok(Self(answer))
     }
 
+    /// Returns the size and version that the answer announces, if it has a length.
+    pub(super) fn announced(&self) -> Option<ObjectStat> {
+        Some(ObjectStat {
+            bytes: self.0.content_length()?,
+            version: self.version(),
+        })
+    }
+}
+
+impl PieceSource for Body {
     /// Returns the version that the server claims, in the form that earlier releases have stored.
-    pub(super) fn version(&self) -> String {
+    fn version(&self) -> String {
         let answer = &self.0;
         if answer.headers().contains_key(CONTENT_LENGTH) {
             return version(answer);
@@ -164,16 +175,8 @@ impl Body {
         format!("{COUNTED}{}", version.unwrap_or_default().trim_matches('"'))
     }
 
-    /// Returns the size and version that the answer announces, if it has a length.
-    pub(super) fn announced(&self) -> Option<ObjectStat> {
-        Some(ObjectStat {
-            bytes: self.0.content_length()?,
-            version: self.version(),
-        })
-    }
-
-    /// Returns the next piece. A body that ends before its length or its last chunk is an error.
-    pub(super) async fn next_piece(&mut self) -> Result<Option<Bytes>, RemoteError> {
+    /// A body that ends before its length or its last chunk is an error.
+    async fn next_piece(&mut self) -> Result<Option<Bytes>, RemoteError> {
         match tokio::time::timeout(STALL_TIMEOUT, self.0.chunk()).await {
             Ok(piece) => piece.map_err(|error| RemoteError::of_request(&error)),
             Err(_elapsed) => Err(RemoteError::stalled()),

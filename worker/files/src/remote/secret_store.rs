@@ -110,7 +110,9 @@ impl Call {
         }
         let named = |detail| format!("{detail}, with the secret `{}`", self.secret.name);
         Error::from(match RemoteError::from(error) {
-            RemoteError::Denied { detail } | RemoteError::Refused { detail }
+            RemoteError::Denied { detail }
+            | RemoteError::Refused { detail }
+            | RemoteError::WrongSetup { detail }
                 if self.secrets.is_outdated(&self.secret) =>
             {
                 RemoteError::Temporary {
@@ -120,6 +122,7 @@ impl Call {
             mut error => {
                 if let RemoteError::Denied { detail }
                 | RemoteError::Refused { detail }
+                | RemoteError::WrongSetup { detail }
                 | RemoteError::Temporary { detail } = &mut error
                 {
                     *detail = named(std::mem::take(detail));

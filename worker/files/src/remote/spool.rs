@@ -9,16 +9,25 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::error::RemoteError;
 use super::object::ObjectStat;
-use super::page::Body;
 
 /// Downloads leave a tenth of the disk free, or this much if that is less. A body may be endless.
 const RESERVE_BYTES_MAX: u64 = 256 << 20;
 /// The free space is checked each time a spool file has grown by this much.
 const CHECK_BYTES: u64 = 1 << 20;
+
+/// A whole file that arrives in pieces, from its server or from another worker.
+pub(super) trait PieceSource {
+    /// Returns the next piece, or `None` at the end.
+    async fn next_piece(&mut self) -> Result<Option<Bytes>, RemoteError>;
+
+    /// Returns the version that the server claims.
+    fn version(&self) -> String;
+}
 
 /// The spool files of one job.
 #[derive(Debug)]
@@ -55,7 +64,7 @@ impl Spool {
     }
 
     /// Reads a body to its end. It writes on the calling thread, which must be allowed to block.
-    pub(super) async fn keep(&self, mut body: Body) -> Result<Download, RemoteError> {
+    pub(super) async fn keep(&self, mut body: impl PieceSource) -> Result<Download, RemoteError> {
         let idle = self.idle.lock().pop();
         let mut spool = idle
             .map_or_else(|| SpoolFile::new(&self.directory), Ok)

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::io;
 
 use rustls::{CertificateError, InvalidMessage};
+use vivat_shared::details::WrongSetup;
 
 use super::error::RemoteError;
 
@@ -35,7 +36,8 @@ pub(super) fn explain(error: &(dyn Error + 'static)) -> Option<RemoteError> {
             return Some(RemoteError::Temporary { detail });
         }
     };
-    Some(RemoteError::Refused { detail })
+    let detail = format!("{}{detail}", WrongSetup::TLS);
+    Some(RemoteError::WrongSetup { detail })
 }
 
 /// Returns the next cause. The `source` of an `io::Error` would skip the error that it wraps.

@@ -13,7 +13,7 @@ use url::{Host, Url};
 use super::build::s3_builder;
 use super::profile::{PROFILE_NAMES, Profile};
 use super::sources::{self, Source};
-use super::{Setting, Settings, SettingsRemark, values};
+use super::{Mistake, Setting, Settings, SettingsRemark, values};
 use crate::remote::waiting::block_on_own_runtime;
 
 /// A machine with a role answers within milliseconds. Most others never answer.
@@ -36,7 +36,7 @@ const ECS: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 2);
 const EKS: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 23);
 const EKS_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23);
 
-pub(super) fn choose(settings: &mut Settings, reads_profiles: bool) -> Result<Source, String> {
+pub(super) fn choose(settings: &mut Settings, reads_profiles: bool) -> Result<Source, Mistake> {
     settings.merge(&["AWS_REGION", "AWS_DEFAULT_REGION"], "AWS_REGION");
     settings.merge(&["AWS_ENDPOINT_URL_S3", ENDPOINT], ENDPOINT);
     settings.merge(&[SESSION_TOKEN, "AWS_SECURITY_TOKEN"], SESSION_TOKEN);
@@ -175,21 +175,26 @@ fn add_profile_to(source: &Source, settings: &mut Settings) {
 }
 
 /// Chooses between the last two sources.
-fn role_or_profile(settings: &mut Settings) -> Result<Source, String> {
+fn role_or_profile(settings: &mut Settings) -> Result<Source, Mistake> {
     let is_named = settings.first(&PROFILE_NAMES).is_some();
-    let read = Profile::read(settings).and_then(|profile| Ok((profile.keys()?, profile)));
+    let read = Profile::read(settings);
+    let mistake = match &read {
+        Ok(profile) if !is_named && profile.indirect_key().is_none() => Mistake::Unreachable,
+        Ok(_) | Err(_) => Mistake::Unreadable,
+    };
+    let read = read.and_then(|profile| Ok((profile.keys()?, profile)));
     let (keys, profile) = match read {
         Ok(read) => read,
-        Err(problem) if is_named || !machine_has_role(settings)? => return Err(problem),
+        Err(problem) if is_named || !machine_has_role(settings)? => return Err(mistake(problem)),
         Err(problem) => return machine(settings, Some(&problem)),
     };
 
     let origin = profile.origin();
     let Some(keys) = keys else {
         if is_named && !machine_has_role(settings)? {
-            return Err(format!(
+            return Err(Mistake::Unreadable(format!(
                 "cannot use {origin}: it has no keys: run `aws configure`"
-            ));
+            )));
         }
         add_region(settings, &profile);
         add_connection(settings, &profile);
@@ -271,19 +276,20 @@ fn remark_on_endpoint_switches(settings: &mut Settings) {
     }
 }
 
-fn machine(settings: &mut Settings, unread: Option<&str>) -> Result<Source, String> {
+fn machine(settings: &mut Settings, unread: Option<&str>) -> Result<Source, Mistake> {
     if settings.is_on(METADATA_DISABLED) {
         return Err(format!(
             "there are no credentials, and {METADATA_DISABLED} in the environment forbids the \
              machine's role: {}",
             sources::advice(settings.scheme, unread)
-        ));
+        )
+        .into());
     }
     Ok(sources::machine(settings, unread))
 }
 
 /// Asks for the machine's role, unless that is forbidden. A process asks once.
-fn machine_has_role(settings: &Settings) -> Result<bool, String> {
+fn machine_has_role(settings: &Settings) -> Result<bool, Mistake> {
     static HAS_ROLE: OnceLock<bool> = OnceLock::new();
     if settings.is_on(METADATA_DISABLED) {
         return Ok(false);

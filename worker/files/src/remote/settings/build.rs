@@ -12,7 +12,7 @@ use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
 
 use super::sources::{GCLOUD_FILE, gcloud_file};
 use super::values::{self, Form};
-use super::{CheckedSettings, Settings, names, refusal};
+use super::{CheckedSettings, Settings, names};
 use crate::remote::clients::install_cryptography;
 use crate::remote::error::RemoteError;
 use crate::remote::location::Scheme;
@@ -31,7 +31,8 @@ impl CheckedSettings {
         bucket: &str,
         connector: &(impl HttpConnector + Clone),
     ) -> Result<Client, RemoteError> {
-        values::check_bucket(&self.settings, bucket).map_err(refusal)?;
+        values::check_bucket(&self.settings, bucket)
+            .map_err(|problem| self.settings.error(problem))?;
         let error = match build(&self.settings, bucket, connector.clone()) {
             Ok(client) => return Ok(client),
             Err(error) => error,
@@ -52,13 +53,14 @@ impl CheckedSettings {
             rest.values.remove(key);
             let again = build(&rest, bucket, connector.clone());
             if again.err().is_none_or(|error| error.to_string() != text) {
-                return Err(refusal(form.mismatch(setting)));
+                return Err(self.settings.error(form.mismatch(setting)));
             }
         }
 
         let Settings { scheme, origin, .. } = &self.settings;
-        Err(refusal(
-            if *scheme == Scheme::Google && gcloud_file().is_some() {
+        Err(self
+            .settings
+            .error(if *scheme == Scheme::Google && gcloud_file().is_some() {
                 format!(
                     "~/{GCLOUD_FILE} has neither a service account's key nor a user's login: run \
                  `gcloud auth application-default login`"
@@ -66,8 +68,7 @@ impl CheckedSettings {
             } else {
                 let prefix = names::prefix(*scheme);
                 format!("the settings {prefix}* in {origin} do not fit together")
-            },
-        ))
+            }))
     }
 }
 

@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use std::{env, fmt};
 
 use rustls::pki_types::CertificateDer;
+use vivat_shared::details::WrongSetup;
 
 pub(super) use self::build::{Client, no_retries};
 pub use self::remarks::{SettingsRemark, show_settings_remarks};
@@ -131,11 +132,11 @@ impl Settings {
             let origin = &settings.origin;
             if !names::is_allowed_in_secret(scheme, name) {
                 let problem = format!("{origin} cannot set {name}: correct or remove it");
-                return Err(refusal(problem));
+                return Err(settings.error(problem));
             }
             if is_empty {
                 let problem = format!("{name} in {origin} is empty: give it a value or remove it");
-                return Err(refusal(problem));
+                return Err(settings.error(problem));
             }
             settings.set(name, value);
         }
@@ -144,15 +145,31 @@ impl Settings {
 
     /// Chooses the credentials, and checks every setting that the client will use.
     pub(super) fn check(mut self, reads_profiles: bool) -> Result<CheckedSettings, RemoteError> {
-        let source = sources::choose(&mut self, reads_profiles).map_err(refusal)?;
-        values::check_all(&self).map_err(refusal)?;
+        let source =
+            sources::choose(&mut self, reads_profiles).map_err(|mistake| self.error(mistake))?;
+        values::check_all(&self).map_err(|mistake| self.error(mistake))?;
         let bundle = self.get("AWS_CA_BUNDLE").map(values::read_authorities);
-        let authorities = bundle.transpose().map_err(refusal)?.unwrap_or_default();
+        let authorities = bundle
+            .transpose()
+            .map_err(|mistake| self.error(mistake))?
+            .unwrap_or_default();
         Ok(CheckedSettings {
             settings: self,
             source,
             authorities,
         })
+    }
+
+    fn error(&self, mistake: impl Into<Mistake>) -> RemoteError {
+        let prefix = WrongSetup::SETTING;
+        match mistake.into() {
+            Mistake::Unreachable(problem) if !self.is_secret() => RemoteError::WrongSetup {
+                detail: format!("{prefix}{problem}"),
+            },
+            Mistake::Unreachable(problem) | Mistake::Unreadable(problem) => RemoteError::Refused {
+                detail: format!("{prefix}{problem}"),
+            },
+        }
     }
 
     /// Returns true if they have a complete set of credentials.
@@ -263,7 +280,7 @@ impl CheckedSettings {
 
     /// Returns the current token for the service that has a container's credentials.
     pub(super) fn container_token(&self) -> Result<Option<String>, RemoteError> {
-        aws::container_token(&self.settings).map_err(refusal)
+        aws::container_token(&self.settings).map_err(|problem| self.settings.error(problem))
     }
 
     /// Returns the end of a sentence that tells the user to set another region.
@@ -278,6 +295,17 @@ impl CheckedSettings {
     }
 }
 
-fn refusal(detail: String) -> RemoteError {
-    RemoteError::Refused { detail }
+/// What is wrong with the settings. Scripts rely on the exit codes of release 0.5.0, which differ.
+#[derive(Debug)]
+enum Mistake {
+    /// An input counts as out of reach.
+    Unreachable(String),
+    /// An input counts as unreadable. So it does after any mistake in a secret.
+    Unreadable(String),
+}
+
+impl From<String> for Mistake {
+    fn from(problem: String) -> Self {
+        Self::Unreachable(problem)
+    }
 }

@@ -105,11 +105,16 @@ impl Profile {
             .or_else(|| self.get("endpoint_url"))
     }
 
+    /// Returns the setting by which it gets its keys from a service or a program.
+    pub(super) fn indirect_key(&self) -> Option<&'static str> {
+        INDIRECT
+            .into_iter()
+            .find(|key| self.section.contains_key(*key))
+    }
+
     /// Returns its keys, or an error if it has credentials that Vivat cannot read.
     pub(super) fn keys(&self) -> Result<Option<ProfileKeys>, String> {
-        let indirect = INDIRECT
-            .into_iter()
-            .find(|key| self.section.contains_key(*key));
+        let indirect = self.indirect_key();
         match (
             self.get("aws_access_key_id"),
             self.get("aws_secret_access_key"),

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::{env, fmt};
 
 use super::names::{self, AZURE_ACCOUNT};
-use super::{Settings, SettingsRemark, aws};
+use super::{Mistake, Settings, SettingsRemark, aws};
 use crate::remote::location::Scheme;
 
 pub(super) const GCLOUD_FILE: &str = ".config/gcloud/application_default_credentials.json";
@@ -33,7 +33,7 @@ impl fmt::Display for Source {
     }
 }
 
-pub(super) fn choose(settings: &mut Settings, reads_profiles: bool) -> Result<Source, String> {
+pub(super) fn choose(settings: &mut Settings, reads_profiles: bool) -> Result<Source, Mistake> {
     // URLs name the buckets, and Vivat has timeouts of its own.
     for name in ["BUCKET", "CONTAINER_NAME", "TIMEOUT", "CONNECT_TIMEOUT"] {
         settings.take(&settings.prefixed(name));
@@ -43,13 +43,13 @@ pub(super) fn choose(settings: &mut Settings, reads_profiles: bool) -> Result<So
     }
     if settings.is_secret() && !settings.is_unsigned() && !settings.has_keys() {
         let (origin, usual) = (&settings.origin, names::usual_keys(settings.scheme));
-        return Err(format!("{origin} has no complete credentials: set {usual}"));
+        return Err(format!("{origin} has no complete credentials: set {usual}").into());
     }
 
     match settings.scheme {
         Scheme::S3 => aws::choose(settings, reads_profiles),
-        Scheme::Google => choose_for_google(settings),
-        Scheme::Azure => choose_for_azure(settings),
+        Scheme::Google => Ok(choose_for_google(settings)?),
+        Scheme::Azure => Ok(choose_for_azure(settings)?),
         Scheme::Web => Ok(Source::Unsigned),
     }
 }

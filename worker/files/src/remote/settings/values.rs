@@ -14,7 +14,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use url::Url;
 
-use super::{Setting, Settings};
+use super::{Mistake, Setting, Settings};
 use crate::remote::location::Scheme;
 
 /// With these limits a URL stays below the library's 64 KiB, even if every byte is escaped.
@@ -163,16 +163,7 @@ pub(super) fn is_http(url: &Setting) -> bool {
     url.value.to_ascii_lowercase().starts_with("http://")
 }
 
-pub(super) fn check_all(settings: &Settings) -> Result<(), String> {
-    for (key, setting) in &settings.values {
-        let form = Form::from_key(key);
-        let is_valid =
-            has_form(setting, form)? || key == "AWS_REGION" && is_ceph_region(settings, setting);
-        if !is_valid {
-            return Err(form.mismatch(setting));
-        }
-    }
-
+pub(super) fn check_all(settings: &Settings) -> Result<(), Mistake> {
     let allow_http = settings.prefixed("ALLOW_HTTP");
     for name in [
         "AWS_ENDPOINT",
@@ -184,11 +175,28 @@ pub(super) fn check_all(settings: &Settings) -> Result<(), String> {
             && is_http(url)
             && !settings.is_on(&allow_http)
         {
-            return Err(format!("{url} is http://, which needs {allow_http}=true"));
+            let problem = format!("{url} is http://, which needs {allow_http}=true");
+            return Err(
+                if settings.scheme == Scheme::S3 && url.name != "AWS_ENDPOINT_URL_S3" {
+                    Mistake::Unreadable(problem)
+                } else {
+                    Mistake::Unreachable(problem)
+                },
+            );
         }
     }
+
+    for (key, setting) in &settings.values {
+        let form = Form::from_key(key);
+        let is_valid =
+            has_form(setting, form)? || key == "AWS_REGION" && is_ceph_region(settings, setting);
+        if !is_valid {
+            return Err(form.mismatch(setting).into());
+        }
+    }
+
     match settings.get("AWS_ENDPOINT_URL_STS") {
-        Some(url) if is_http(url) => Err(format!("{url} must be a URL with https://")),
+        Some(url) if is_http(url) => Err(format!("{url} must be a URL with https://").into()),
         Some(_) | None => Ok(()),
     }
 }
