@@ -1,5 +1,6 @@
 //! The master process: Raft, storage, leadership and services.
 
+pub mod calendar;
 pub mod config;
 pub mod disk;
 pub(crate) mod grpc;

@@ -12,6 +12,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{Atomic, ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
+use vivat_core::view::ScheduleCounts;
 use vivat_shared::health::Health;
 use vivat_shared::ids::{Seat, WorkerId};
 
@@ -54,6 +55,8 @@ pub(crate) struct Snapshot {
     pub(crate) unhealthy: Vec<(WorkerId, Health)>,
     /// Jobs by state.
     pub(crate) jobs: Vec<(&'static str, u64)>,
+    /// Schedules and their runs. A replica that doesn't lead has only the runs.
+    pub(crate) schedules: ScheduleCounts,
 }
 
 /// Counters with one label: its name and its value.
@@ -118,6 +121,7 @@ impl Metrics {
         snapshot.register_counts(&mut registry);
         snapshot.register_latencies(&mut registry);
         snapshot.register_labelled(&mut registry);
+        snapshot.register_schedules(&mut registry);
         self.register(&mut registry);
         let mut body = String::new();
         text::encode(&mut body, &registry)?;
@@ -252,6 +256,40 @@ impl Snapshot {
         registry.register("not_following_ms", help, gauges(lags.clone()));
         let lags = lags.map(|(labels, ms)| (labels, Duration::from_millis(ms).as_secs_f64()));
         registry.register("not_following_seconds", help, gauges(lags));
+    }
+
+    fn register_schedules(&self, registry: &mut Registry) {
+        let counts = self.schedules;
+        for (name, help, states) in [
+            (
+                "schedules",
+                "Schedules by state, on the leader",
+                [("active", counts.active), ("paused", counts.paused)],
+            ),
+            (
+                "schedules_failing",
+                "Active schedules whose last run has failed or was refused, on the leader",
+                [("failed", counts.failed), ("refused", counts.refused)],
+            ),
+        ] {
+            let states = states.map(|(state, count)| (vec![("state", state.to_owned())], count));
+            registry.register(name, help, gauges(states));
+        }
+        let help = "Active schedules whose next run has waited for a minute, on the leader";
+        registry.register("schedules_overdue", help, ConstGauge::new(counts.overdue));
+
+        let runs = Counters::default();
+        for (state, count) in [
+            ("succeeded", counts.runs.succeeded),
+            ("failed", counts.runs.failed),
+            ("cancelled", counts.runs.cancelled),
+            ("refused", counts.runs.refused),
+            ("skipped", counts.runs.skipped),
+        ] {
+            runs.get_or_create(&[("state", state)]).inc_by(count);
+        }
+        let help = "Runs of schedules by their end; all masters have the same numbers";
+        registry.register("schedule_runs", help, runs);
     }
 
     fn register_labelled(&self, registry: &mut Registry) {

@@ -158,7 +158,7 @@ pub enum FailureCause {
         detail: String,
     },
     /// The worker's settings forbid what the job asks for. Other workers may allow it.
-    #[error("refused by the worker: {detail}")]
+    #[error("{}", compat::refusal_text(.detail))]
     Refused {
         /// What is forbidden.
         detail: String,
@@ -386,6 +386,9 @@ impl FailureCause {
             }
             Self::CommandNotFound { .. } => {
                 "install it on every worker, or send it with the job as an executable side file"
+            }
+            Self::Refused { detail } if compat::is_refused_run(detail) => {
+                "mend the cause, then repeat the run: `vivat schedule run NAME --due TIME`"
             }
             Self::Refused { .. } => {
                 "one worker that permits it is enough: `vivat node show WORKER` shows what each \

@@ -9,6 +9,7 @@ mod batch;
 mod data;
 pub mod encoding;
 mod event;
+mod schedules;
 mod seats;
 mod sharing;
 
@@ -35,6 +36,7 @@ pub use admission::{AdmissionCommand, JoinProof, Party, Verifier};
 pub use batch::Batch;
 pub use data::{DataCommand, DatasetSeal};
 pub use event::Event;
+pub use schedules::{Advance, Due, FilledJob, ScheduleCommand};
 pub use seats::{Joining, SeatChange, SeatCommand};
 pub use sharing::ShareCommand;
 
@@ -219,7 +221,7 @@ pub enum Command {
         /// Whether the segment is there and undamaged.
         healthy: bool,
     },
-    /// Removes an ended job and its key from the state.
+    /// Removes an ended job from the state, and its key unless that outlives it.
     ForgetJob {
         /// The job; refused unless it ended.
         job: JobId,
@@ -307,6 +309,23 @@ pub enum Command {
         worker: WorkerEpoch,
         /// `None` if it is healthy again.
         health: Option<Health>,
+    },
+    /// Like [`Self::SubmitJob`], but the same key with the same request gives the same job, even
+    /// after a job that has succeeded is forgotten. Since [`Level::V0_6`].
+    SubmitRequest {
+        /// Idempotency key, chosen by the user.
+        key: String,
+        /// A hash of what the user asked for.
+        request: Vec<u8>,
+        /// The job.
+        spec: JobSpec,
+    },
+    /// Commands about a schedule. Since [`Level::V0_6`].
+    Schedule {
+        /// Its name.
+        name: String,
+        /// The change.
+        command: ScheduleCommand,
     },
 }
 
@@ -519,4 +538,18 @@ pub enum Rejection {
         .0.needs()
     )]
     NeedsLevel(Level),
+    /// No such schedule.
+    #[error("no such schedule: `{0}`")]
+    UnknownSchedule(String),
+    /// The schedule has changed since the leader read it. The leader may try again.
+    #[error("schedule `{0}` has just changed: try again")]
+    ScheduleChanged(String),
+    /// The state of a schedule does not allow this.
+    #[error("schedule `{name}`: {problem}")]
+    ScheduleConflict {
+        /// Its name.
+        name: String,
+        /// Why, and what to do.
+        problem: String,
+    },
 }

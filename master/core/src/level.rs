@@ -48,6 +48,8 @@
 //! | 5 | 0.6.0 | a job waits for a store that is away |
 //! | 5 | 0.6.0 | a client replaces a dataset in one step; six more reasons to pass over records |
 //! | 5 | 0.6.0 | in a full list, a bad record takes the place of one that was passed over |
+//! | 5 | 0.6.0 | a key may have a request, and then outlives its job |
+//! | 5 | 0.6.0 | schedules; a job that holds up a run notifies before its end |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

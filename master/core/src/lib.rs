@@ -18,6 +18,7 @@ pub mod limits;
 pub mod placement;
 pub mod query;
 pub mod scheduler;
+pub mod schedules;
 pub mod seats;
 pub mod snapshot;
 pub mod state;

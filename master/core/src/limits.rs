@@ -220,3 +220,25 @@ pub const STORE_BACK_MS: u64 = 60_000;
 
 /// How often that may happen while no task succeeds. One object may always fail.
 pub const STORE_RETURNS_MAX: u32 = 8;
+
+/// The most keys that outlive their jobs. They take about 70 MiB.
+pub const KEPT_KEYS_MAX: usize = 1_000_000;
+/// The same for one owner: nearly two jobs a minute for 90 days.
+pub const OWNER_KEPT_KEYS_MAX: usize = KEPT_KEYS_MAX / 4;
+
+/// The most schedules. Each `put` looks at all of them.
+pub const SCHEDULES_MAX: usize = 10_000;
+/// The same for one owner.
+pub const OWNER_SCHEDULES_MAX: usize = SCHEDULES_MAX / 10;
+/// The most bytes of all schedules' specifications. Each snapshot has them.
+pub const SCHEDULE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// The same for one owner.
+pub const OWNER_SCHEDULE_BYTES_MAX: u64 = SCHEDULE_BYTES_MAX / 8;
+/// The runs that a schedule shows.
+pub const RUNS_KEPT_MAX: usize = 20;
+/// The most due times that wait in a schedule that follows another: six weeks of hourly runs.
+pub const QUEUED_RUNS_MAX: usize = 1_000;
+/// The skipped times in a row that are listed one by one.
+pub const SKIPPED_LISTED_MAX: usize = 20;
+/// The skipped times that a leader counts. The run after an outage waits for that.
+pub const SKIPPED_COUNTED_MAX: usize = 10_000;

@@ -51,7 +51,16 @@ pub fn unfetched(state: &State, now_ms: u64) -> impl Iterator<Item = &Dataset> {
     state.directory.iter().filter(move |dataset| {
         is_named(dataset, Lifetime::UntilFetched)
             && now_ms.saturating_sub(dataset.created_at_ms) >= UNFETCHED_FOR_MS
+            && !may_be_fetched_again(state, dataset)
     })
+}
+
+/// Returns true while a repeated request would find the job, and print its result again.
+fn may_be_fetched_again(state: &State, result: &Dataset) -> bool {
+    result
+        .job
+        .and_then(|job| state.job(job)?.request())
+        .is_some()
 }
 
 /// Returns the uploads of ended jobs that must make room, those of the oldest jobs first. The

@@ -3,10 +3,12 @@
 mod blocks;
 mod constant_load;
 mod kept_stages;
+mod keys;
 mod limits;
 mod million;
 mod model;
 mod released;
+mod schedules;
 mod script;
 mod scripts;
 mod secrets;

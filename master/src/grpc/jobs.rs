@@ -18,6 +18,7 @@ use vivat_proto::convert::view::shared_from_wire;
 use vivat_proto::error::required;
 use vivat_proto::v1;
 use vivat_proto::v1::job_service_server::JobService;
+use vivat_shared::caller::Caller;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 use vivat_shared::job_query::JobQuery;
@@ -57,11 +58,7 @@ impl JobService for Services {
         let typed = request.submission.map(Into::into);
         let details = details_from_wire(&request.details);
         let leader = self.leader()?;
-        let most = self.enrolment.client_priority_max;
-        if (most + 1..=100).contains(&spec.priority) && !caller.is_admin() {
-            let problem = format!("only admins may use a --priority above {most} here");
-            return Err(self.status(Rejection::NotAllowed { problem }.into()));
-        }
+        check_priority(self, &caller, &spec)?;
         match leader
             .submit(&caller, request.key, spec, typed, details)
             .await
@@ -346,6 +343,20 @@ impl JobService for Services {
         self.share(&caller, ShareCommand::Job { job, with }).await?;
         Ok(Response::new(v1::ShareJobResponse {}))
     }
+}
+
+/// Refuses a priority that is reserved for admins.
+pub(super) fn check_priority(
+    services: &Services,
+    caller: &Caller,
+    spec: &JobSpec,
+) -> Result<(), Status> {
+    let most = services.enrolment.client_priority_max;
+    if (most + 1..=100).contains(&spec.priority) && !caller.is_admin() {
+        let problem = format!("only admins may use a --priority above {most} here");
+        return Err(services.status(Rejection::NotAllowed { problem }.into()));
+    }
+    Ok(())
 }
 
 fn unstored(stuck: UnstoredJobs) -> v1::UnstoredJobs {

@@ -13,9 +13,11 @@ mod enrolment;
 mod exchanges;
 mod jobs;
 mod key_uses;
+mod keys;
 mod outputs;
 mod rate_limiter;
 mod recent;
+mod schedules;
 mod secrets;
 mod shut_out;
 mod status;
@@ -38,6 +40,8 @@ use vivat_proto::v1::cluster_service_server::ClusterServiceServer;
 use vivat_proto::v1::data_service_server::DataServiceServer;
 use vivat_proto::v1::enrolment_service_server::EnrolmentServiceServer;
 use vivat_proto::v1::job_service_server::JobServiceServer;
+use vivat_proto::v1::key_service_server::KeyServiceServer;
+use vivat_proto::v1::schedule_service_server::ScheduleServiceServer;
 use vivat_proto::v1::value_service_server::ValueServiceServer;
 use vivat_proto::v1::worker_service_server::WorkerServiceServer;
 use vivat_shared::caller::Holder;
@@ -194,7 +198,7 @@ pub(crate) async fn serve(
     let enrolment = EnrolmentServiceServer::new(services.clone())
         .max_decoding_message_size(ENROLMENT_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let workers = WorkerServiceServer::new(services)
+    let workers = WorkerServiceServer::new(services.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let served = Server::builder()
@@ -212,6 +216,8 @@ pub(crate) async fn serve(
         .add_service(workers)
         .add_service(data)
         .add_service(values)
+        .add_service(KeyServiceServer::new(services.clone()))
+        .add_service(ScheduleServiceServer::new(services))
         .add_service(enrolment)
         .serve_with_incoming_shutdown(incoming, shutdown.cancelled())
         .await;

@@ -120,7 +120,9 @@ fn rejected(rejection: Rejection) -> Status {
         }
         Rejection::NotAllowed { problem } => return not_allowed(problem),
         Rejection::NotAdmitted(refusal) => return not_admitted(refusal),
+        Rejection::ScheduleChanged(_) => return Status::aborted(message),
         Rejection::UnknownToken(_)
+        | Rejection::UnknownSchedule(_)
         | Rejection::StaleAttempt { .. }
         | Rejection::NotGrantable(_) => return Status::not_found(message),
         Rejection::InvalidPlan { .. } => return Status::invalid_argument(message),
@@ -132,6 +134,7 @@ fn rejected(rejection: Rejection) -> Status {
         | Rejection::WorkerConnected(_)
         | Rejection::OnlyCopies { .. }
         | Rejection::OtherCluster { .. }
+        | Rejection::ScheduleConflict { .. }
         | Rejection::NeedsLevel(_) => return Status::failed_precondition(message),
     };
     status(code, message, kind)

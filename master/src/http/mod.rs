@@ -157,7 +157,11 @@ async fn render(
         (0, Vec::new())
     };
     let stuck = leader.as_ref().and_then(|leader| leader.stuck_jobs());
+    let now = leader
+        .as_ref()
+        .map(|leader| leader.schedule_clock.estimate(&running.raft));
     let snapshot = Snapshot {
+        schedules: running.raft.read(|state| view::schedule_counts(state, now)),
         term: status.term,
         leads: leader.is_some(),
         applied_index: status.applied_index,

@@ -77,6 +77,9 @@ impl From<Rejection> for LeaderError {
             | Rejection::WorkerConnected(_)
             | Rejection::OnlyCopies { .. }
             | Rejection::OtherCluster { .. }
+            | Rejection::UnknownSchedule(_)
+            | Rejection::ScheduleChanged(_)
+            | Rejection::ScheduleConflict { .. }
             | Rejection::NeedsLevel(_)) => Self::Rejected(other),
         }
     }

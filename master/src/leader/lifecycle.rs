@@ -35,7 +35,8 @@ use super::stored_jobs::Storing;
 use super::summaries::Summaries;
 use super::{
     BACKUPS_MAX, JOB_STREAMS_MAX, Leader, LeaderError, LeaderSettings, NOOPS_MAX,
-    SEGMENT_STREAMS_MAX, duties, health, level, liveness, reactions, scheduling, seats, yielding,
+    SEGMENT_STREAMS_MAX, duties, health, level, liveness, reactions, schedules, scheduling, seats,
+    yielding,
 };
 use crate::metrics::Metrics;
 use crate::raft::{Handle, Leadership};
@@ -224,11 +225,13 @@ impl Lifecycle {
             summaries: Arc::new(Summaries::new()),
             storing: Storing::default(),
             usage: super::usage::UsageHistory::new(),
+            schedule_clock: schedules::ScheduleClock::default(),
         });
         leader.run_part(pump.run(leader.closed.clone()));
         leader.run_part(reactions::run(Arc::clone(&leader), events));
         leader.run_part(liveness::run(Arc::clone(&leader)));
         leader.run_part(scheduling::run(Arc::clone(&leader)));
+        leader.run_part(schedules::run(Arc::clone(&leader)));
         leader.run_part(duties::run(Arc::clone(&leader)));
         leader.run_part(super::data::run(Arc::clone(&leader)));
         leader.run_part(health::run(Arc::clone(&leader)));

@@ -27,6 +27,7 @@ mod proposer;
 mod pulls;
 mod reactions;
 mod reports;
+pub(crate) mod schedules;
 mod scheduling;
 mod searches;
 mod seats;
@@ -147,6 +148,7 @@ pub struct Leader {
     summaries: Arc<Summaries>,
     storing: Storing,
     pub(crate) usage: usage::UsageHistory,
+    pub(crate) schedule_clock: schedules::ScheduleClock,
 }
 
 impl Leader {

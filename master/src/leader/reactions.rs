@@ -78,8 +78,11 @@ impl Leader {
                     self.let_go(worker);
                     schedule = true;
                 }
+                Event::JobEnded { .. } => {
+                    self.schedule_clock.wake.notify_one();
+                    schedule = true;
+                }
                 Event::JobChanged { .. }
-                | Event::JobEnded { .. }
                 | Event::JobRetried { .. }
                 | Event::TasksReused { .. }
                 | Event::TaskIdle { .. }

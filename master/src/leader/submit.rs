@@ -3,7 +3,7 @@
 use vivat_core::Level;
 use vivat_core::command::{Command, Rejection, Reply};
 use vivat_shared::caller::Caller;
-use vivat_shared::details::Details;
+use vivat_shared::details::{Details, KeyedRequest};
 use vivat_shared::job::{JobSpec, SpecError, StepSpec};
 use vivat_shared::secrets;
 use vivat_shared::submission::Submission;
@@ -44,13 +44,20 @@ impl Leader {
         if self.raft.level() < Level::V0_5 {
             details = Details::default();
         }
+        let request = details
+            .get::<KeyedRequest>()
+            .filter(|_| self.raft.level() >= Level::V0_6);
         let describe = typed.map(|typed| Command::DescribeJob {
             key: key.clone(),
             submission: typed.shortened(),
             details,
         });
         let ahead = Ahead::of_job(self, &spec, caller.owner());
-        let mut commands = vec![Command::SubmitJob { key, spec }];
+        let submit = match request {
+            Some(KeyedRequest { hash: request }) => Command::SubmitRequest { key, request, spec },
+            None => Command::SubmitJob { key, spec },
+        };
+        let mut commands = vec![submit];
         commands.extend(ahead.command());
         commands.extend(describe);
         self.metrics.commands.inc_by(commands.len() as u64);

@@ -228,6 +228,8 @@ pub struct PeerDescription {
     pub reads: Level,
     /// Its version. Masters of 0.1.0 leave this empty.
     pub version: String,
+    /// Its wall clock, in milliseconds since 1970. Masters before 0.6.0 do not tell it.
+    pub now_ms: Option<u64>,
 }
 
 /// The master that calls a peer, and where the peer can reach it.

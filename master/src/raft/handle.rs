@@ -445,18 +445,33 @@ impl Handle {
         &self,
         deadline: Duration,
     ) -> Vec<(Member, Option<PeerDescription>)> {
-        let (own, cluster_id) = (self.inner.identity.node_id, self.inner.identity.cluster_id);
         let calls = self.members().into_iter().map(|member| async move {
-            let description = if member.node_id == own {
-                Some(self.inner.local.describe())
-            } else {
-                self.inner.peers.describe(member.seat, deadline).await.ok()
-            };
-            // Ignore the answer of a master that has taken the seat since.
-            let description = description.filter(|it| it.is(cluster_id, member.node_id));
+            let description = self.describe_member(&member, deadline).await;
             (member, description)
         });
         futures_util::future::join_all(calls).await
+    }
+
+    /// Asks one member to describe itself. Returns `None` if it does not answer in time.
+    pub(crate) async fn describe_member(
+        &self,
+        member: &Member,
+        deadline: Duration,
+    ) -> Option<PeerDescription> {
+        let identity = &self.inner.identity;
+        let description = if member.node_id == identity.node_id {
+            self.inner.local.describe()
+        } else {
+            self.inner
+                .peers
+                .describe(member.seat, deadline)
+                .await
+                .ok()?
+        };
+        // Ignore the answer of a master that has taken the seat since.
+        description
+            .is(identity.cluster_id, member.node_id)
+            .then_some(description)
     }
 
     /// Stops Raft without handing leadership over. The node must be dropped afterwards.

@@ -241,7 +241,7 @@ async fn start(config: NodeConfig) -> Result<Handle, StartError> {
         Local::new(
             seat,
             disk,
-            environment.threads,
+            &environment,
             config.client_address,
             config.http_address,
             found.identity,

@@ -111,6 +111,7 @@ pub fn description_to_proto(description: PeerDescription) -> proto::DescribeMast
         pid: description.pid,
         drawn_node_id: description.drawn.map_or(0, |drawn| drawn.0),
         reads_level: description.reads.0,
+        now_ms: description.now_ms,
         version: description.version,
         raft: description.raft.map(|raft| proto::RaftDescription {
             role: role_to_proto(raft.role).into(),
@@ -229,6 +230,7 @@ pub fn description_from_proto(
             .map(NodeId),
         reads: Level(response.reads_level),
         version: response.version,
+        now_ms: response.now_ms,
         raft: response.raft.map(|raft| PeerRaft {
             role: role_from_proto(raft.role()),
             term: raft.term,

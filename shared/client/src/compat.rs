@@ -6,22 +6,28 @@ use vivat_proto::v1;
 use vivat_shared::job_query::JobQuery;
 
 use crate::error::ClientError;
+use crate::leader::BARRED_MARK;
 
 impl ClientError {
     /// Replaces the error with one that names `lack`, if the leader is too old to know the request.
-    /// On a secured cluster, such a leader answers `PERMISSION_DENIED` without a typed reason.
     pub(crate) fn or_too_old(self, lack: &str) -> Self {
-        let is_unknown = match &self {
+        if !self.is_unknown_request() {
+            return self;
+        }
+        Self::too_old(lack)
+    }
+
+    /// Returns true if the leader is too old to know the request. On a secured cluster, such a
+    /// leader answers `PERMISSION_DENIED` without a typed reason.
+    pub(crate) fn is_unknown_request(&self) -> bool {
+        match self {
+            Self::Refused(status) if status.metadata().contains_key(BARRED_MARK) => false,
             Self::Refused(status) => {
                 status.code() == Code::Unimplemented
                     || (status.code() == Code::PermissionDenied && detail_of(status).is_none())
             }
             Self::NoLeader { .. } | Self::BadAnswer { .. } => false,
-        };
-        if !is_unknown {
-            return self;
         }
-        Self::too_old(lack)
     }
 
     /// Creates an error for a leader that is too old. A newer leader refuses with the same code

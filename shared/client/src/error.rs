@@ -207,7 +207,9 @@ mod tests {
     #[test]
     fn leader_that_does_not_know_a_request_is_too_old() {
         let wrong_role = Refused::WrongRole { needed: "admin" };
+        let lacks_identity = crate::leader::barred("a:1", vivat_identity::Refusal::Secured);
         for (status, is_too_old) in [
+            (lacks_identity, false),
             (Status::unimplemented(""), true),
             (Status::permission_denied("not allowed"), true),
             (Status::from(wrong_role), false),

@@ -13,6 +13,7 @@ use vivat_shared::failed_inputs::lacks_inputs;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 use vivat_shared::job_query::JobQuery;
+use vivat_shared::keys::{KeyRecord, KeyUsage};
 use vivat_shared::logs::LogEntry;
 use vivat_shared::submission::Submission;
 use vivat_shared::timeline::{AttemptSpan, Timeline};
@@ -20,7 +21,8 @@ use vivat_shared::view::JobView;
 
 use crate::error::ClientError;
 use crate::leader::LeaderClient;
-use crate::services::Jobs;
+use crate::schedules::ScheduleClient;
+use crate::services::{Jobs, Keys};
 use crate::{compat, json};
 
 /// A submission that is committed in the log.
@@ -129,6 +131,49 @@ impl LeaderClient {
             job: JobId(answer.job),
             created: answer.created,
         })
+    }
+
+    /// Returns the job that has a key of the caller. `request` is the hash of a
+    /// [`KeyedRequest`](vivat_shared::details::KeyedRequest). Leaders before release 0.6.0 find
+    /// none.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`LeaderClient::call`].
+    pub async fn find_key(
+        &self,
+        key: &str,
+        request: &[u8],
+    ) -> Result<Option<KeyRecord>, ClientError> {
+        let message = v1::FindKeyRequest {
+            key: key.to_owned(),
+            request: request.to_vec().into(),
+        };
+        match self.ask(Keys::find_key, message).await {
+            Err(error) if error.is_unknown_request() => Ok(None),
+            answer => Ok(answer?.record.map(KeyRecord::try_from).transpose()?),
+        }
+    }
+
+    /// Counts the keys that have outlived their jobs: the caller's, or for an admin each owner's.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`LeaderClient::call`].
+    pub async fn key_usage(&self) -> Result<Vec<KeyUsage>, ClientError> {
+        match self
+            .ask(Keys::list_key_usage, v1::ListKeyUsageRequest {})
+            .await
+        {
+            Err(error) if error.is_unknown_request() => Ok(Vec::new()),
+            answer => Ok(answer?.owners.into_iter().map(Into::into).collect()),
+        }
+    }
+
+    /// Returns the requests about schedules.
+    #[must_use]
+    pub fn schedules(&self) -> ScheduleClient<'_> {
+        ScheduleClient(self)
     }
 
     /// Returns a job in its current state.

@@ -477,10 +477,15 @@ impl LeaderClient {
     }
 }
 
+/// Tells the status of [`barred`] from a master's own answer with the same code.
+pub(crate) const BARRED_MARK: &str = "vivat-barred";
+
 /// Returns the error for a master that this client doesn't trust, or that doesn't trust it.
 /// [`is_distrust`] recognises it.
-fn barred(endpoint: &str, why: Refusal) -> Status {
-    Status::permission_denied(format!("no connection to {endpoint}: {why}"))
+pub(crate) fn barred(endpoint: &str, why: Refusal) -> Status {
+    let mut status = Status::permission_denied(format!("no connection to {endpoint}: {why}"));
+    status.metadata_mut().insert(BARRED_MARK, 1_u32.into());
+    status
 }
 
 /// Returns an endpoint as `HOST:PORT`, even if it was written as a URL.

@@ -24,6 +24,7 @@ pub mod json;
 mod leader;
 mod leadership;
 mod options;
+mod schedules;
 #[doc(hidden)]
 pub mod services;
 mod sharing;
@@ -41,6 +42,7 @@ pub use jobs::{Explanation, JobPage, Submitted, UnstoredJobs};
 pub use leader::LeaderClient;
 pub use leadership::LeaderView;
 pub use options::ClientOptions;
+pub use schedules::ScheduleClient;
 pub use services::{cluster_service, job_service, worker_service};
 pub use vivat_proto::v1::{GetUsageResponse as Usage, UsageSample};
 pub use watch::{JobChange, JobWatch};

@@ -9,6 +9,8 @@ use vivat_proto::v1::cluster_service_client::ClusterServiceClient;
 use vivat_proto::v1::data_service_client::DataServiceClient;
 use vivat_proto::v1::enrolment_service_client::EnrolmentServiceClient;
 use vivat_proto::v1::job_service_client::JobServiceClient;
+use vivat_proto::v1::key_service_client::KeyServiceClient;
+use vivat_proto::v1::schedule_service_client::ScheduleServiceClient;
 use vivat_proto::v1::value_service_client::ValueServiceClient;
 use vivat_proto::v1::worker_service_client::WorkerServiceClient;
 use vivat_shared::limits::MESSAGE_BYTES_MAX;
@@ -83,6 +85,8 @@ pub(crate) type Jobs = JobServiceClient<Channel>;
 pub(crate) type Cluster = ClusterServiceClient<Channel>;
 /// The directory of datasets.
 pub type Data = DataServiceClient<Channel>;
+pub(crate) type Keys = KeyServiceClient<Channel>;
+pub(crate) type Schedules = ScheduleServiceClient<Channel>;
 pub(crate) type Values = ValueServiceClient<Channel>;
 pub(crate) type Enrolment = EnrolmentServiceClient<Channel>;
 /// What the leader offers to workers.
@@ -112,6 +116,16 @@ impl Service for Tasks {
 
 impl Service for Values {
     const CONNECT: fn(Channel) -> Self = value_service;
+}
+
+impl Service for Keys {
+    const CONNECT: fn(Channel) -> Self =
+        |channel| Self::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+}
+
+impl Service for Schedules {
+    const CONNECT: fn(Channel) -> Self =
+        |channel| Self::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
 }
 
 impl Service for Enrolment {

@@ -16,6 +16,29 @@ const FAILED_INPUTS_PREFIX: &str = "vivat: failed inputs: ";
 const WRONG_GUESS: &str = "guess: a record of CSV does not begin where a task has guessed";
 /// Older members take it for a shortage of memory, which leads to the same plan.
 const DISK_FULL: &str = "memory: a task spilled more than its worker's disk holds";
+/// The list of causes is released, so the masters' refusal of a run travels as that of a worker.
+const RUN_REFUSED_PREFIX: &str = "the run was refused: ";
+
+/// Returns the detail of the cause `Refused` for a run of a schedule that the masters refuse.
+#[must_use]
+pub fn refused_run_text(reason: &str) -> String {
+    format!("{RUN_REFUSED_PREFIX}{reason}")
+}
+
+/// Returns true if the detail of the cause `Refused` comes from [`refused_run_text`].
+#[must_use]
+pub fn is_refused_run(detail: &str) -> bool {
+    detail.starts_with(RUN_REFUSED_PREFIX)
+}
+
+/// Returns the message of the cause `Refused`.
+#[must_use]
+pub fn refusal_text(detail: &str) -> String {
+    if is_refused_run(detail) {
+        return detail.to_owned();
+    }
+    format!("refused by the worker: {detail}")
+}
 
 /// Returns the text of a reason for a new plan. Older members read its first word.
 #[must_use]

@@ -61,6 +61,7 @@ fn values() -> Vec<Vec<u8>> {
         drawn_node_id: 0,
         reads_level: 1,
         version: "0.2.0".to_owned(),
+        now_ms: None,
     };
     vec![
         plain(Format::LogEntry, &blank),

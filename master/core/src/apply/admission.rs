@@ -9,7 +9,7 @@ use vivat_shared::caller::{Principal, Sort};
 use vivat_shared::identity::{Identity, Name, Role};
 use vivat_shared::joining::{Digest, JoinRefusal, TokenId};
 
-use super::{Context, replace_lost};
+use super::{Context, replace_lost, schedules};
 use crate::command::{AdmissionCommand, JoinProof, Party, Rejection, Reply};
 use crate::level::Level;
 use crate::limits::{
@@ -134,6 +134,10 @@ pub(super) fn admit(
     if lists_keys {
         member.list_key(key, now_ms);
     }
+    // A client may have joined anew with fewer rights.
+    if Sort::from(identity.role) == Sort::Client {
+        schedules::pause_revoked(state);
+    }
     Ok(())
 }
 
@@ -175,6 +179,7 @@ fn judge(context: &mut Context<'_>, who: &Principal, shut_out: bool) -> Result<R
     let member = context.state.admission.member_mut(who, now_ms);
     let member = member.ok_or_else(|| limit(format!("{MEMBERS_MAX} members")))?;
     member.shut_out = shut_out;
+    schedules::pause_revoked(context.state);
     Ok(Reply::Done)
 }
 

@@ -42,6 +42,7 @@ mod replace_lost;
 mod report_fetch_failure;
 mod restore_segments;
 mod retry_job;
+mod schedules;
 mod seal_dataset;
 mod seats;
 mod second_opinion;
@@ -58,6 +59,7 @@ use vivat_shared::identity::{Identity, Name};
 use vivat_shared::ids::JobId;
 
 use self::open_dataset::IfTaken;
+pub use self::submit_job::check_spec;
 use crate::command::{Applied, Command, DataCommand, Event, Proposal, Rejection, Reply};
 use crate::level::Level;
 use crate::state::{Dataset, Job, State};
@@ -207,6 +209,10 @@ fn dispatch(context: &mut Context<'_>, command: &Command) -> Result<Reply, Rejec
             leader,
         } => open_term::apply(context, *term, *cluster, leader),
         Command::SubmitJob { key, spec } => submit_job::apply(context, key, spec),
+        Command::SubmitRequest { key, request, spec } => {
+            submit_job::apply_request(context, key, request, spec)
+        }
+        Command::Schedule { name, command } => schedules::apply(context, name, command),
         Command::CancelJob { job } => cancel_job::apply(context, *job),
         Command::TimeOutJob { job } => time_out_job::apply(context, *job),
         Command::RegisterWorker { info, crashed } => register_worker::apply(context, info, crashed),

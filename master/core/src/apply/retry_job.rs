@@ -12,7 +12,7 @@ use vivat_shared::limits::JOB_KEY_BYTES_MAX;
 
 use super::effects::{drop_kept_stages, drop_kept_tasks, drop_notice, let_go, open_output};
 use super::submit_job::{check_output, check_quota};
-use super::{Context, check_job_change, not_yours};
+use super::{Context, check_job_change, not_yours, schedules};
 use crate::command::{Event, Rejection, Reply};
 use crate::level::Level;
 use crate::limits::{JOBS_ACTIVE_MAX, RETRY_NUMBER_MAX};
@@ -28,10 +28,12 @@ pub(super) fn apply(context: &mut Context<'_>, key: &str, id: JobId) -> Result<R
         return Ok(Reply::Retried { step });
     }
     let resume = check(context, known, key)?;
+    schedules::check_retry(context.state, known)?;
     let start = start_of(context.state, &resume);
     let step = start.step;
     drop_notice(context, id);
     begin(context, id, key, resume, start);
+    schedules::note_retry(context.state, id);
     context.events.push(Event::JobRetried { job: id });
     context.events.push(Event::JobChanged { job: id });
     Ok(Reply::Retried { step })

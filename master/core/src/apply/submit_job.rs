@@ -1,9 +1,11 @@
 //! `SubmitJob`: accepts a job. A key returns the same job until the job is forgotten (S5).
+//! With `SubmitRequest` it does so for longer, if the job has succeeded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use vivat_shared::caller::Caller;
+use vivat_shared::details::KeyedRequest;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{DatasetId, JobId, RoundId};
 use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, SpecError, StepSpec};
@@ -18,6 +20,7 @@ use crate::level::Level;
 use crate::limits::{JOBS_ACTIVE_MAX, OWNER_JOBS_ACTIVE_MAX, OWNER_SPEC_BYTES_MAX, SPEC_BYTES_MAX};
 use crate::state::job::{hosts, writes_dataset};
 use crate::state::{Active, History, Job, Life, Logs, Reuse, State};
+use crate::view::find_key;
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -30,27 +33,105 @@ pub(super) fn apply(
     if let Some(job) = context.state.job_of_key(owner.as_ref(), key) {
         return answer_repeated(context, key, job, spec);
     }
-    let spec_bytes = check(key, spec, context.state.level).map_err(Rejection::InvalidSpec)?;
+    let job = create(context, key, spec)?;
+    Ok(Reply::Job { job, created: true })
+}
+
+pub(super) fn apply_request(
+    context: &mut Context<'_>,
+    key: &str,
+    request: &[u8],
+    spec: &JobSpec,
+) -> Result<Reply, Rejection> {
+    context.check_level(Level::V0_6)?;
+    let known = find_key(
+        context.state,
+        &context.caller,
+        key,
+        request,
+        context.state.age_ms,
+    );
+    if let Some(known) = known.filter(|known| known.is_same_request == Some(true)) {
+        return Ok(Reply::Job {
+            job: known.job,
+            created: false,
+        });
+    }
+
+    let reply = apply(context, key, spec)?;
+    if let Reply::Job { job, created: true } = reply
+        && let Some(reported) = context.state.reported_mut(job)
+    {
+        let hash = request.to_vec();
+        reported.lasting.add(&KeyedRequest { hash });
+    }
+    Ok(reply)
+}
+
+/// Checks and adds a job whose key is free.
+pub(super) fn create(
+    context: &mut Context<'_>,
+    key: &str,
+    spec: &JobSpec,
+) -> Result<JobId, Rejection> {
+    let owner = context.owner();
+    let spec_bytes = check_spec(key, spec, context.state.level).map_err(Rejection::InvalidSpec)?;
     check_quota(context.state, &owner, spec_bytes)?;
     let datasets = named_datasets(context, spec.inputs.iter())?;
     let side_files = spec.side_files.iter().map(|file| &file.location);
     let side_datasets = named_datasets(context, side_files)?;
     let state = &mut *context.state;
     check_room(state, spec_bytes)?;
+    let job = Job {
+        datasets,
+        side_datasets,
+        ..new_job(state, owner, key, spec, spec_bytes)
+    };
+    let id = job.id;
+    check_output(state, &context.caller, &job)?;
+    if has_stages(spec) || (0..spec.steps.len()).any(|step| writes_dataset(spec, step)) {
+        state.directory.check_datasets()?;
+    }
+    state.last_job = id.0;
+    open_datasets(state, &job);
+    state.insert_job(job);
+    open_output(context, id);
+    context.made.push(id);
+    context.events.push(Event::JobChanged { job: id });
+    Ok(id)
+}
+
+/// Adds a job without checking it or opening its datasets. The caller must fail it at once.
+pub(super) fn create_to_fail(
+    context: &mut Context<'_>,
+    key: &str,
+    spec: &JobSpec,
+) -> Result<JobId, Rejection> {
+    let bytes = postcard::experimental::serialized_size(spec).unwrap_or(usize::MAX);
+    let spec_bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+    check_room(context.state, spec_bytes)?;
+    let job = new_job(context.state, context.owner(), key, spec, spec_bytes);
+    let id = job.id;
+    context.state.last_job = id.0;
+    context.state.insert_job(job);
+    Ok(id)
+}
+
+fn new_job(state: &State, owner: Option<Name>, key: &str, spec: &JobSpec, spec_bytes: u32) -> Job {
     let id = JobId(state.last_job + 1);
     let first = RoundId {
         job: id,
         step: 0,
         round: 0,
     };
-    let job = Job {
+    Job {
         id,
         key: Arc::from(key),
         owner,
         spec: Arc::new(spec.clone()),
         spec_bytes,
-        datasets,
-        side_datasets,
+        datasets: Vec::new(),
+        side_datasets: Vec::new(),
         host: hosts(spec).first().map(|host| (*host).clone()),
         submitted_at_ms: state.now_ms,
         submitted_age_ms: state.age_ms,
@@ -76,21 +157,7 @@ pub(super) fn apply(
         begun_age_ms: state.age_ms,
         numbers: 0,
         life: Life::Active(Box::new(Active::new(first, spec, state.age_ms, 0))),
-    };
-    check_output(state, &context.caller, &job)?;
-    if has_stages(spec) || (0..spec.steps.len()).any(|step| writes_dataset(spec, step)) {
-        state.directory.check_datasets()?;
     }
-    state.last_job = id.0;
-    open_datasets(state, &job);
-    state.insert_job(job);
-    open_output(context, id);
-    context.made.push(id);
-    context.events.push(Event::JobChanged { job: id });
-    Ok(Reply::Job {
-        job: id,
-        created: true,
-    })
 }
 
 /// Refuses a job if its owner would exceed a limit.
@@ -182,7 +249,11 @@ fn has_stages(spec: &JobSpec) -> bool {
 }
 
 /// Checks a submission. Returns the size of the specification.
-fn check(key: &str, spec: &JobSpec, level: Level) -> Result<u32, SpecError> {
+///
+/// # Errors
+///
+/// Returns an error that names the first wrong field.
+pub fn check_spec(key: &str, spec: &JobSpec, level: Level) -> Result<u32, SpecError> {
     let fail = |field: &str, problem: String| {
         Err(SpecError {
             field: field.to_owned(),

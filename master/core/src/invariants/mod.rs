@@ -16,6 +16,7 @@ mod kept_stages;
 mod once;
 mod repeats;
 mod rounds;
+mod schedules;
 mod tables;
 
 use crate::state::State;
@@ -43,6 +44,7 @@ pub fn check(state: &State) -> Vec<Violation> {
         tables::check,
         indexes::check,
         bounds::check,
+        schedules::check,
     ];
     properties
         .into_iter()
@@ -59,6 +61,7 @@ pub fn check_step(before: &State, after: &State) -> Vec<Violation> {
         datasets::check_step,
         rounds::check_step,
         repeats::check_step,
+        schedules::check_step,
     ];
     properties
         .into_iter()

@@ -30,8 +30,8 @@ use crate::state::secrets::AnnouncedSecrets;
 use crate::state::timeline::{Span, SpanEnd};
 use crate::state::times::RunTimes;
 use crate::state::{
-    HealthRecords, Job, KeptStages, Lifetime, Opinions, Repeats, Reported, Reuse, Round, Stages,
-    State, StoreWait,
+    HealthRecords, Job, KeptKeys, KeptStages, Lifetime, Opinions, Repeats, Reported, Reuse, Round,
+    Schedules, Stages, State, StoreWait,
 };
 
 pub(super) const VERSION: u32 = 10;
@@ -80,6 +80,8 @@ enum Added<'s> {
     StoreWait(JobId, Cow<'s, StoreWait>),
     CutOffRunner(JobId, WorkerId),
     UpgradedAt(u64),
+    KeptKeys(Cow<'s, KeptKeys>),
+    Schedules(Cow<'s, Schedules>),
 }
 
 /// Appends version and body to `bytes`.
@@ -113,6 +115,12 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
     added.extend((state.upgraded_at_ms > 0).then_some(Added::UpgradedAt(state.upgraded_at_ms)));
     if state.health != HealthRecords::default() {
         added.push(Added::Health(Cow::Borrowed(&state.health)));
+    }
+    if state.kept_keys != KeptKeys::default() {
+        added.push(Added::KeptKeys(Cow::Borrowed(&state.kept_keys)));
+    }
+    if state.schedules != Schedules::default() {
+        added.push(Added::Schedules(Cow::Borrowed(&state.schedules)));
     }
     postcard::to_extend(&added, v9::encode_body(state, bytes))
         .expect("the state is integers, strings, sequences of known length and enums")
@@ -274,6 +282,7 @@ pub(super) fn decode(body: &[u8]) -> Result<(State, &[u8]), postcard::Error> {
 }
 
 /// Sets an added field. Returns `None` if the state has no place for it.
+#[expect(clippy::too_many_lines, reason = "it has one arm for each field")]
 fn set(state: &mut State, added: Added<'_>) -> Option<()> {
     match added {
         Added::RunTimes(id, times) => job(state, id)?.active_mut()?.run_times = times.into_owned(),
@@ -322,6 +331,8 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         }
         Added::KeptStages(id, kept) => job(state, id)?.kept_stages = kept.into_owned(),
         Added::Secrets(list, workers) => set_secrets(state, &list, workers)?,
+        Added::KeptKeys(keys) => state.kept_keys = keys.into_owned(),
+        Added::Schedules(schedules) => state.schedules = schedules.into_owned(),
         Added::UpgradedAt(at_ms) => state.upgraded_at_ms = at_ms,
         Added::CutOffRunner(id, worker) => {
             job(state, id)?.active_mut()?.cut_off_runner = Some(worker);

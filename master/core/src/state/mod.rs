@@ -16,6 +16,7 @@ mod health;
 mod history;
 mod idle;
 pub mod job;
+mod kept_keys;
 mod kept_stages;
 mod keys;
 mod logs;
@@ -31,6 +32,7 @@ mod resume;
 mod reuse;
 mod round;
 mod running_limit;
+mod schedules;
 pub(crate) mod secrets;
 mod shares;
 mod stages;
@@ -63,6 +65,7 @@ pub use health::HealthRecords;
 pub(crate) use health::{Overruling, serves};
 pub use history::History;
 pub use job::{Active, Ended, Job, JobEnd, Life, Phase, StoredBroadcast};
+pub use kept_keys::{KeptKeys, KeyHash};
 pub(crate) use kept_stages::{FinishedStage, KeptStages};
 pub(crate) use keys::indexed_key;
 pub use logs::{LogRow, Logs};
@@ -77,6 +80,8 @@ pub use reported::Reported;
 pub use resume::{Resume, SumsBefore};
 pub use reuse::{KeptTasks, Reuse};
 pub use round::{Plan, PlanDraft, Round, Suspicion};
+pub(crate) use schedules::{ActiveRun, JobOrigin, QueuedRun};
+pub use schedules::{RunCounts, Schedule, Schedules};
 pub use shares::Shares;
 pub(crate) use stages::PlanRelease;
 pub use stages::Stages;
@@ -157,6 +162,10 @@ pub struct State {
     /// When a cluster of an earlier release got level 5, in milliseconds since 1970; otherwise 0.
     #[serde(skip)]
     pub(crate) upgraded_at_ms: u64,
+    #[serde(skip)]
+    pub(crate) kept_keys: KeptKeys,
+    #[serde(skip)]
+    pub(crate) schedules: Schedules,
     /// Workers of 0.1.0. An index that is derived when a snapshot is read.
     #[serde(skip)]
     pub(crate) older_workers: BTreeSet<WorkerId>,
@@ -266,6 +275,12 @@ impl State {
     #[must_use]
     pub fn directory(&self) -> &Directory {
         &self.directory
+    }
+
+    /// Returns the schedules.
+    #[must_use]
+    pub fn schedules(&self) -> &Schedules {
+        &self.schedules
     }
 
     /// Returns the named values.
@@ -470,6 +485,7 @@ impl State {
             self.keys.remove(&job.key);
         }
         self.submissions.remove(&id);
+        self.schedules.origins.remove(&id);
         self.shares.set_job(id, None);
         self.spec_bytes -= u64::from(job.spec_bytes);
         self.owed.remove(&id);

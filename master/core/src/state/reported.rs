@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::compat::{self, Figures};
-use vivat_shared::details::{Details, Scope};
+use vivat_shared::details::{Details, KeyedRequest, Scope};
 use vivat_shared::ids::{JobId, TaskKind};
 use vivat_shared::job::StepKind;
 use vivat_shared::limits::{COUNTERS_MAX, NAME_BYTES_MAX};
@@ -131,6 +131,11 @@ impl Job {
         let mut all = self.reported.details();
         all.merge(&compat::details_from_counters(&self.counters));
         all
+    }
+
+    /// Returns the hash of what the user asked for under its key.
+    pub(crate) fn request(&self) -> Option<Vec<u8>> {
+        Some(self.reported.lasting.get::<KeyedRequest>()?.hash)
     }
 
     /// Returns how many of its first inputs have failed.

@@ -4,7 +4,9 @@
 mod attempts;
 mod faults;
 mod find;
+mod keys;
 mod mark;
+mod schedules;
 mod statement;
 mod tasks_waiting;
 mod timeline;
@@ -25,7 +27,9 @@ use crate::state::{Active, Ended, Job, JobEnd, Life, Notice, Phase, Presence, St
 
 pub use attempts::{AttemptReader, Step, held_ms, running};
 pub use find::{JobsFound, TextSearch, with_failed_inputs};
+pub use keys::{find_key, key_usage};
 pub use mark::JobMark;
+pub use schedules::{ScheduleCounts, schedule, schedule_counts};
 pub use tasks_waiting::tasks_waiting;
 pub use timeline::{
     PartitionSizes, TimelineFacts, clock_time_ms, elections, facts, inputs, leaders, timeline,

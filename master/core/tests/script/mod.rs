@@ -14,6 +14,7 @@ pub mod details;
 mod faults;
 mod maps;
 mod render;
+mod schedules;
 mod seats;
 mod secrets;
 mod sharing;
@@ -148,6 +149,7 @@ impl Runner {
             .or_else(|| self.data_command(&words))
             .or_else(|| seats::command(&words, &self.state))
             .or_else(|| sharing::command(&words))
+            .or_else(|| schedules::command(&words, &self.state))
             .or_else(|| self.announcement(&words))
             .unwrap_or_else(|| self.command(&words));
         let output = self.apply(&words, command.clone());

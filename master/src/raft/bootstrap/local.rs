@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tonic::{Request, Response, Status};
 use vivat_core::Level;
-use vivat_ground::Threads;
+use vivat_ground::{Environment, Threads, WallClock};
 use vivat_proto::raft::v1 as proto;
 use vivat_proto::raft::v1::peer_service_server::PeerService;
 use vivat_shared::ids::{ClusterId, NodeId, Seat};
@@ -32,6 +32,7 @@ pub struct Local {
     seat: Seat,
     disk: Arc<dyn Disk>,
     threads: Threads,
+    clock: WallClock,
     client_address: String,
     http_address: Option<String>,
     identity: watch::Sender<Option<Identity>>,
@@ -49,7 +50,7 @@ impl Local {
     pub fn new(
         seat: Seat,
         disk: Arc<dyn Disk>,
-        threads: Threads,
+        environment: &Environment,
         client_address: String,
         http_address: Option<String>,
         identity: Option<Identity>,
@@ -58,7 +59,8 @@ impl Local {
         Self {
             seat,
             disk,
-            threads,
+            threads: environment.threads,
+            clock: environment.clock.clone(),
             client_address,
             http_address,
             identity: watch::channel(identity).0,
@@ -219,6 +221,7 @@ impl Local {
             raft: self.raft.get().and_then(|describe| describe()),
             drawn: (formation == Formation::Pristine).then_some(self.drawn),
             reads: self.level_max,
+            now_ms: Some(self.clock.now_ms()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         }
     }

@@ -298,6 +298,8 @@ fn outcome_of(command: &Command, of: AttemptId, by: WorkerEpoch) -> Option<&Outc
         | Command::DropKeptTasks { .. }
         | Command::MoveSegments { .. }
         | Command::AnnounceSecrets { .. }
+        | Command::SubmitRequest { .. }
+        | Command::Schedule { .. }
         | Command::SetHealth { .. }
         | Command::ForgetJob { .. } => None,
     }

@@ -75,6 +75,8 @@ impl Oracle {
             | Command::DropKeptTasks { .. }
             | Command::MoveSegments { .. }
             | Command::AnnounceSecrets { .. }
+            | Command::SubmitRequest { .. }
+            | Command::Schedule { .. }
             | Command::SetHealth { .. }
             | Command::ForgetJob { .. } => {}
         }

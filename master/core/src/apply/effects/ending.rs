@@ -12,8 +12,8 @@ use super::kept_stages::{bound_kept_stages, keep_outputs};
 use super::notices::owe;
 use super::release_dataset;
 use super::reuse::keep_tasks;
-use crate::apply::Context;
 use crate::apply::retry_job::bound_kept;
+use crate::apply::{Context, schedules};
 use crate::command::Event;
 use crate::level::Level;
 use crate::state::timeline::SpanEnd;
@@ -73,7 +73,8 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
     }
     let unread = read.difference(&kept).copied().collect();
     close_datasets(context, id, unread, outputs);
-    owe(context.state, id);
+    owe(context, id);
+    schedules::note_end(context.state, id, &end);
     bound_kept_stages(context, id, &end);
     bound_kept(context);
     for (attempt, worker) in live {

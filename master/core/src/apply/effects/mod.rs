@@ -25,7 +25,7 @@ pub(super) use guesses::{may_plan_maps_again, plan_maps_again};
 pub(super) use history::note_run;
 pub(super) use kept_stages::{drop_kept_stages, reuse_stages};
 pub(super) use logs::{LogOf, forget_kept, keep_log};
-pub(super) use notices::{NoticeOutcome, drop_notice, end_try};
+pub(super) use notices::{NoticeOutcome, drop_notice, end_try, owe};
 pub(super) use output::{
     asks_to_replace, finish_output, lose_outputs, output_name, release_dataset,
 };

@@ -5,10 +5,13 @@ use vivat_shared::ids::{AttemptId, JobId, WorkerEpoch};
 use crate::apply::Context;
 use crate::command::Event;
 use crate::limits::REASON_BYTES_MAX;
-use crate::state::{Notice, NoticeStage, State};
+use crate::state::{Notice, NoticeStage};
 
-/// Creates the notification about a job's end, if the job asks for one.
-pub(super) fn owe(state: &mut State, id: JobId) {
+/// Creates the notification about a job's end, if the job asks for one. Before its end, a job
+/// notifies that it holds up its schedule. The end replaces that, because it is no longer true.
+pub(in crate::apply) fn owe(context: &mut Context<'_>, id: JobId) {
+    drop_notice(context, id);
+    let state = &mut *context.state;
     let age_ms = state.age_ms;
     let Some(job) = state.job_mut(id) else {
         return;
@@ -20,7 +23,7 @@ pub(super) fn owe(state: &mut State, id: JobId) {
     }
 }
 
-/// Drops the notification about an end, because the job is retried.
+/// Drops a notification, because the job is retried or has a newer one.
 pub(in crate::apply) fn drop_notice(context: &mut Context<'_>, id: JobId) {
     let live = context
         .state

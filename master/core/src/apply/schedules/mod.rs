@@ -1,0 +1,183 @@
+//! Commands about schedules. `put` defines them, and `runs` creates their jobs and follows them.
+
+mod put;
+mod runs;
+
+use std::sync::Arc;
+
+use vivat_shared::ids::JobId;
+
+pub(super) use self::runs::{check_retry, note_end, note_retry};
+use super::Context;
+use super::effects::owe;
+use crate::command::{Advance, Event, Rejection, Reply, ScheduleCommand};
+use crate::level::Level;
+use crate::schedules::summarize;
+use crate::state::{Admission, Schedule, Schedules, State};
+
+pub(super) fn apply(
+    context: &mut Context<'_>,
+    name: &str,
+    command: &ScheduleCommand,
+) -> Result<Reply, Rejection> {
+    context.check_level(Level::V0_6)?;
+    let found = context
+        .state
+        .schedules
+        .get_for(&context.caller, name)
+        .cloned();
+    match command {
+        ScheduleCommand::Put { spec, advance } => put::apply(context, spec, advance),
+        ScheduleCommand::Pause { reason } => {
+            found?;
+            context.state.schedules.update(name, |schedule| {
+                schedule.pause_reason.get_or_insert_with(|| reason.clone());
+            });
+            Ok(Reply::Done)
+        }
+        ScheduleCommand::Resume { revision, advance } => {
+            let schedule = unchanged(found?, *revision)?;
+            resume(context.state, &schedule, advance)
+        }
+        ScheduleCommand::Remove => remove(context, found?.as_ref()),
+        ScheduleCommand::Fire {
+            revision,
+            due,
+            advance,
+            job,
+        } => {
+            let schedule = unchanged(found?, *revision)?;
+            runs::fire(context, &schedule, *due, advance, job)
+        }
+        ScheduleCommand::Run {
+            revision,
+            key,
+            due,
+            job,
+        } => {
+            let schedule = unchanged(found?, *revision)?;
+            runs::run_by_hand(context, &schedule, key, *due, job)
+        }
+        ScheduleCommand::NotifyOverdue { job } => notify_overdue(context, found?.as_ref(), *job),
+    }
+}
+
+/// Pauses the schedules whose owners have lost their rights.
+pub(super) fn pause_revoked(state: &mut State) {
+    state
+        .schedules
+        .pause_where(|schedule| revocation(&state.admission, schedule));
+}
+
+fn revocation(admission: &Admission, schedule: &Schedule) -> Option<String> {
+    admission.refuses(schedule.identity.as_ref()?, None)
+}
+
+fn check_not_revoked(state: &State, schedule: &Schedule) -> Result<(), Rejection> {
+    let Some(reason) = revocation(&state.admission, schedule) else {
+        return Ok(());
+    };
+    let problem = format!("{reason}: allow its owner again, or remove it and put it anew");
+    Err(conflict(schedule, problem))
+}
+
+fn unchanged(schedule: Arc<Schedule>, revision: u64) -> Result<Arc<Schedule>, Rejection> {
+    if schedule.revision != revision {
+        return Err(changed(&schedule));
+    }
+    Ok(schedule)
+}
+
+fn changed(schedule: &Schedule) -> Rejection {
+    Rejection::ScheduleChanged(schedule.spec.name.clone())
+}
+
+fn conflict(schedule: &Schedule, problem: String) -> Rejection {
+    let name = schedule.spec.name.clone();
+    Rejection::ScheduleConflict { name, problem }
+}
+
+fn resume(state: &mut State, schedule: &Schedule, advance: &Advance) -> Result<Reply, Rejection> {
+    if schedule.pause_reason.is_none() {
+        return Ok(Reply::Done);
+    }
+    check_not_revoked(state, schedule)?;
+    check_advance(schedule, advance)?;
+
+    skip(
+        &mut state.schedules,
+        schedule,
+        advance,
+        "the schedule was paused",
+    );
+    state
+        .schedules
+        .update(&schedule.spec.name, |schedule| schedule.pause_reason = None);
+    Ok(Reply::Done)
+}
+
+/// Refuses to go back, or to skip a time that has run since the leader read the schedule.
+fn check_advance(schedule: &Schedule, advance: &Advance) -> Result<(), Rejection> {
+    if advance
+        .next_due_ms
+        .is_some_and(|next_ms| next_ms <= schedule.last_due_ms)
+    {
+        return Err(changed(schedule));
+    }
+    if let (Some(next_ms), Some(first_ms)) =
+        (schedule.next_due_ms, advance.skipped.first_ms.first())
+        && next_ms != *first_ms
+    {
+        return Err(changed(schedule));
+    }
+    Ok(())
+}
+
+/// Skips the due times that wait.
+fn skip(schedules: &mut Schedules, schedule: &Schedule, advance: &Advance, reason: &str) {
+    let name = &schedule.spec.name;
+    let skipped = schedules.update(name, |schedule| {
+        schedule.next_due_ms = advance.next_due_ms;
+        if schedule.follows().is_some() {
+            return summarize(schedule.queue.drain(..).map(|queued| queued.due.at_ms));
+        }
+        schedule.last_due_ms = schedule.last_due_ms.max(advance.skipped.last_ms);
+        advance.skipped.clone()
+    });
+    schedules.record_skipped(name, skipped.unwrap_or_default(), reason);
+}
+
+fn remove(context: &mut Context<'_>, schedule: &Schedule) -> Result<Reply, Rejection> {
+    let name = &schedule.spec.name;
+    if let Some(follower) = context.state.schedules.followers(name).first() {
+        let problem = format!("`{follower}` runs after it: remove or replace that one first");
+        return Err(conflict(schedule, problem));
+    }
+    context.state.schedules.remove(name);
+    put::release_uploads(context, &schedule.uploads);
+    Ok(Reply::Done)
+}
+
+/// Sends the notification of a job before its end. The job's own follows as usual.
+fn notify_overdue(
+    context: &mut Context<'_>,
+    schedule: &Schedule,
+    job: JobId,
+) -> Result<Reply, Rejection> {
+    let Some(mut active) = schedule
+        .active
+        .filter(|active| active.job == job && !active.has_notified)
+    else {
+        return Err(changed(schedule));
+    };
+    active.has_notified = true;
+    context
+        .state
+        .schedules
+        .update(&schedule.spec.name, |schedule| {
+            schedule.active = Some(active)
+        });
+    owe(context, job);
+    context.events.push(Event::JobChanged { job });
+    Ok(Reply::Done)
+}

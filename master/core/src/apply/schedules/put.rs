@@ -1,0 +1,167 @@
+//! Creates or replaces a schedule. A replaced one keeps its runs, its pause and its last due time.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use vivat_shared::caller::Caller;
+use vivat_shared::identity::Name;
+use vivat_shared::ids::{DatasetId, JobId};
+use vivat_shared::schedule::{ScheduleSpec, Trigger};
+
+use super::{check_advance, conflict, skip};
+use crate::apply::effects::release_dataset;
+use crate::apply::{Context, not_yours};
+use crate::command::{Advance, Rejection, Reply};
+use crate::limits::{
+    OWNER_SCHEDULE_BYTES_MAX, OWNER_SCHEDULES_MAX, SCHEDULE_BYTES_MAX, SCHEDULES_MAX,
+};
+use crate::state::{ActiveRun, Lifetime, Schedule, State};
+
+pub(super) fn apply(
+    context: &mut Context<'_>,
+    spec: &Arc<ScheduleSpec>,
+    advance: &Advance,
+) -> Result<Reply, Rejection> {
+    let name = spec.name.as_str();
+    let owner = context.owner();
+    let state = &mut *context.state;
+    let former = state.schedules.get(name).cloned();
+    let is_new = former.is_none();
+    let former = former.unwrap_or_else(|| Arc::new(Schedule::new(Arc::clone(spec))));
+    // An admin's job must not run under another's name, nor another's schedule change its owner.
+    let is_adopted = former.owner().is_none() && context.caller.is_admin();
+    if !is_new && !is_adopted && former.owner() != owner.as_ref() {
+        return Err(not_yours(format!("schedule `{name}`")));
+    }
+    if let Trigger::After(followed) = &spec.trigger {
+        let first = state.schedules.get_for(&context.caller, followed)?;
+        if state
+            .schedules
+            .chain(&first.spec)
+            .any(|earlier| earlier.name == name)
+        {
+            let problem = format!("with `--after {followed}` it would wait for itself");
+            return Err(conflict(&former, problem));
+        }
+    }
+    let spec_bytes = postcard::experimental::serialized_size(spec).unwrap_or(usize::MAX) as u64;
+    check_quota(state, owner.as_ref(), name, spec_bytes)?;
+    let has_new_times = is_new
+        || former.spec.trigger != spec.trigger
+        || former.follows().is_none() && former.spec.zone != spec.zone;
+    if has_new_times {
+        check_advance(&former, advance)?;
+    }
+
+    let mut active = former.active;
+    if is_new {
+        active =
+            orphaned_run(state, owner.as_ref(), name).map(|job| ActiveRun::new(job, state.now_ms));
+        state.schedules.insert(Arc::clone(&former));
+    }
+    if has_new_times {
+        skip(
+            &mut state.schedules,
+            &former,
+            advance,
+            "the schedule got other times",
+        );
+    }
+    let uploads = adopt_uploads(state, owner.as_ref(), spec, &former.uploads);
+    let unused = &former.uploads - &uploads;
+    state.schedules.last_revision += 1;
+    let revision = state.schedules.last_revision;
+    state.schedules.update(name, |schedule| {
+        schedule.spec = Arc::clone(spec);
+        schedule.spec_bytes = spec_bytes;
+        schedule.revision = revision;
+        schedule.uploads = uploads;
+        schedule.active = active;
+        schedule.identity = match &context.caller {
+            Caller::Local => None,
+            Caller::Known(identity) => Some(identity.clone()),
+        };
+    });
+    release_uploads(context, &unused);
+    Ok(Reply::Done)
+}
+
+fn check_quota(
+    state: &State,
+    owner: Option<&Name>,
+    name: &str,
+    spec_bytes: u64,
+) -> Result<(), Rejection> {
+    let (mut all, mut all_bytes) = (1, spec_bytes);
+    let (mut own, mut own_bytes) = (1, spec_bytes);
+    for other in state
+        .schedules
+        .iter()
+        .filter(|other| other.spec.name != name)
+    {
+        all += 1;
+        all_bytes += other.spec_bytes;
+        if owner.is_some() && other.owner() == owner {
+            own += 1;
+            own_bytes += other.spec_bytes;
+        }
+    }
+    let limit = if own > OWNER_SCHEDULES_MAX {
+        format!("{OWNER_SCHEDULES_MAX} schedules of one owner")
+    } else if own_bytes > OWNER_SCHEDULE_BYTES_MAX {
+        format!("{OWNER_SCHEDULE_BYTES_MAX} bytes of the schedules of one owner")
+    } else if all > SCHEDULES_MAX {
+        format!("{SCHEDULES_MAX} schedules")
+    } else if all_bytes > SCHEDULE_BYTES_MAX {
+        format!("{SCHEDULE_BYTES_MAX} bytes of all schedules")
+    } else {
+        return Ok(());
+    };
+    Err(Rejection::Limit { limit })
+}
+
+/// Returns the job that a removed schedule of this name still runs. The new one waits for it.
+fn orphaned_run(state: &State, owner: Option<&Name>, name: &str) -> Option<JobId> {
+    state
+        .schedules
+        .origins
+        .iter()
+        .filter(|(_, origin)| origin.schedule == name)
+        .filter_map(|(job, _)| state.job(*job))
+        .find(|job| job.active().is_some() && job.owner.as_ref() == owner)
+        .map(|job| job.id)
+}
+
+/// Makes the owner's uploads that the job reads permanent, and returns them.
+fn adopt_uploads(
+    state: &mut State,
+    owner: Option<&Name>,
+    spec: &ScheduleSpec,
+    adopted: &BTreeSet<DatasetId>,
+) -> BTreeSet<DatasetId> {
+    let uploads: BTreeSet<DatasetId> = spec
+        .job
+        .inputs_and_side_files()
+        .filter_map(|input| state.directory.named(input.dataset()?))
+        .filter(|dataset| dataset.owner.as_ref() == owner)
+        .filter(|dataset| dataset.lifetime == Lifetime::Upload || adopted.contains(&dataset.id))
+        .map(|dataset| dataset.id)
+        .collect();
+    for upload in &uploads {
+        state
+            .directory
+            .update(*upload, |dataset| dataset.lifetime = Lifetime::Permanent);
+    }
+    uploads
+}
+
+/// Makes datasets uploads again, so that each goes with its last reader.
+pub(super) fn release_uploads(context: &mut Context<'_>, uploads: &BTreeSet<DatasetId>) {
+    for upload in uploads {
+        context
+            .state
+            .directory
+            .update(*upload, |dataset| dataset.lifetime = Lifetime::Upload);
+        release_dataset(context, *upload);
+    }
+}

@@ -1,0 +1,69 @@
+//! Commands about schedules. The leader reads cron lines and fills placeholders, and the commands
+//! carry the results. So masters with different zone data agree.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use vivat_shared::ids::JobId;
+use vivat_shared::job::JobSpec;
+use vivat_shared::schedule::{ScheduleSpec, SkippedTimes};
+use vivat_shared::submission::Submission;
+
+/// The times of one run, in milliseconds since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Due {
+    /// The due time.
+    pub at_ms: u64,
+    /// The time of the cron line before it, whether or not that has run.
+    pub previous_ms: u64,
+}
+
+/// A schedule's job with the times of one run in its placeholders.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilledJob {
+    pub spec: JobSpec,
+    pub submission: Submission,
+}
+
+/// How a schedule moves on.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Advance {
+    /// The times that get no run, from the schedule's next one on.
+    pub skipped: SkippedTimes,
+    /// Its next time from then on; `None` if it follows another schedule.
+    pub next_due_ms: Option<u64>,
+}
+
+/// A change of one schedule. Add new variants at the end. A command with a `revision` is refused if
+/// the schedule was replaced since the leader read it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ScheduleCommand {
+    /// Creates or replaces it. `advance` is ignored if its times stay the same.
+    Put {
+        spec: Arc<ScheduleSpec>,
+        advance: Advance,
+    },
+    /// Lets it start no more runs.
+    Pause { reason: String },
+    /// Ends its pause.
+    Resume { revision: u64, advance: Advance },
+    /// Removes it.
+    Remove,
+    /// Creates the job of a due time and advances the schedule, in one step (S25). An error in the
+    /// place of the job is recorded as a refused run.
+    Fire {
+        revision: u64,
+        due: Due,
+        advance: Advance,
+        job: Result<Box<FilledJob>, String>,
+    },
+    /// Creates a job beside the due times. The same key gives the same job.
+    Run {
+        revision: u64,
+        key: String,
+        due: Due,
+        job: Box<FilledJob>,
+    },
+    /// Tells the owner that this job holds up the next run.
+    NotifyOverdue { job: JobId },
+}

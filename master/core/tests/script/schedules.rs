@@ -1,0 +1,161 @@
+//! Script lines about schedules and requests. Times are in seconds, and each tenth one is due.
+//!
+//! ```text
+//! put-schedule NAME [now=TIME] [after=NAME] [zone=NAME] [all] [OPTIONS OF A JOB]
+//! wake NAME TIME              what a leader proposes at that time
+//! fire NAME TIME [revision=N] what a late or wrong leader might propose
+//! pause NAME                  resume NAME TIME
+//! run NAME TIME KEY           remove-schedule NAME
+//! request KEY HASH [OPTIONS OF A JOB]
+//! mark-upload DATASET
+//! ```
+
+use std::sync::Arc;
+
+use vivat_core::State;
+use vivat_core::command::{Advance, Command, DataCommand, FilledJob, ScheduleCommand};
+use vivat_core::schedules::{Calendar, next_command, skip_passed};
+use vivat_core::state::Schedule;
+use vivat_shared::details::Details;
+use vivat_shared::schedule::{Missed, ScheduleSpec, Trigger};
+use vivat_shared::submission::Submission;
+
+use super::{Runner, Words, build};
+
+const PERIOD_MS: u64 = 10_000;
+
+struct Periodic;
+
+impl Calendar for Periodic {
+    fn after(&self, time_ms: u64) -> Option<u64> {
+        Some((time_ms + 1).next_multiple_of(PERIOD_MS))
+    }
+
+    fn before(&self, time_ms: u64) -> Option<u64> {
+        time_ms.next_multiple_of(PERIOD_MS).checked_sub(PERIOD_MS)
+    }
+}
+
+impl Runner {
+    /// Returns a cluster of level 5 with one worker.
+    pub fn with_worker() -> Self {
+        let mut runner = Self::default();
+        for line in ["open 1", "raise-level 5", "register alpha"] {
+            runner.run(line);
+        }
+        runner
+    }
+
+    /// Runs a line, and checks its output and that a snapshot keeps the state.
+    #[track_caller]
+    pub fn check(&mut self, line: &str, expected: &str) {
+        let output = self.run(line);
+        assert!(output.contains(expected), "{line}: {output}");
+        let snapshot = vivat_core::snapshot::encode(&self.state);
+        assert_eq!(vivat_core::snapshot::decode(&snapshot).unwrap(), self.state);
+    }
+
+    /// Lets a job with default options succeed. `number` is that of its attempts.
+    pub fn succeed(&mut self, job: &str, number: u16) {
+        for (outcome, task) in [
+            ("planned", "plan-0"),
+            ("reduced", "reduce-0"),
+            ("reduced", "reduce-1"),
+            ("committed", "commit-0"),
+        ] {
+            self.check(&format!("assign worker-1 {job}.0.0.{task}"), "granted");
+            self.check(
+                &format!("{outcome} worker-1 {job}.0.0.{task}.{number}"),
+                "accepted",
+            );
+        }
+    }
+}
+
+pub fn command(words: &Words<'_>, state: &State) -> Option<Command> {
+    let schedule = || state.schedules().get(words.at(1)).unwrap();
+    let time_ms = || words.parse::<u64>(2) * 1_000;
+    let command = match words.at(0) {
+        "request" => {
+            return Some(Command::SubmitRequest {
+                key: words.key(1),
+                request: words.at(2).into(),
+                spec: build::spec(&words.options),
+            });
+        }
+        "mark-upload" => {
+            return Some(
+                DataCommand::MarkUpload {
+                    dataset: words.parse(1),
+                }
+                .into(),
+            );
+        }
+        "put-schedule" => put(words),
+        "wake" => next_command(schedule(), &Periodic, time_ms(), &|_| Ok(job(schedule()))).unwrap(),
+        "fire" => ScheduleCommand::Fire {
+            revision: words.option("revision", schedule().revision),
+            due: Periodic.due(time_ms()),
+            advance: Advance {
+                next_due_ms: Periodic.after(time_ms()),
+                ..Advance::default()
+            },
+            job: Ok(job(schedule())),
+        },
+        "pause" => ScheduleCommand::Pause {
+            reason: "by hand".to_owned(),
+        },
+        "resume" => ScheduleCommand::Resume {
+            revision: schedule().revision,
+            advance: skip_passed(schedule(), &Periodic, time_ms()),
+        },
+        "run" => ScheduleCommand::Run {
+            revision: schedule().revision,
+            key: words.key(3),
+            due: Periodic.due(time_ms()),
+            job: job(schedule()),
+        },
+        "remove-schedule" => ScheduleCommand::Remove,
+        _ => return None,
+    };
+    let name = words.at(1).to_owned();
+    Some(Command::Schedule { name, command })
+}
+
+fn job(schedule: &Schedule) -> Box<FilledJob> {
+    Box::new(FilledJob {
+        spec: schedule.spec.job.clone(),
+        submission: Submission::default(),
+    })
+}
+
+fn put(words: &Words<'_>) -> ScheduleCommand {
+    let (trigger, next_due_ms) = match words.options.get("after") {
+        Some(name) => (Trigger::After((*name).to_owned()), None),
+        None => (
+            Trigger::Cron(String::new()),
+            Periodic.after(words.option("now", 0_u64) * 1_000),
+        ),
+    };
+    let spec = ScheduleSpec {
+        name: words.at(1).to_owned(),
+        trigger,
+        zone: words.options.get("zone").map(ToString::to_string),
+        missed: if words.has("all") {
+            Missed::All
+        } else {
+            Missed::Last
+        },
+        job: build::spec(&words.options),
+        submission: Submission::default(),
+        details: Details::default(),
+        line: String::new(),
+    };
+    ScheduleCommand::Put {
+        spec: Arc::new(spec),
+        advance: Advance {
+            next_due_ms,
+            ..Advance::default()
+        },
+    }
+}

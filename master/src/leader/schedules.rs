@@ -1,0 +1,222 @@
+//! Starts the runs of schedules when a majority of the masters' clocks has reached their times.
+//!
+//! The loop reads only the first entry of an index until a run is due. It remembers nothing about a
+//! run: `apply` refuses a due time that another proposal has used up.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use vivat_core::State;
+use vivat_core::command::{Command, FilledJob, Reply, ScheduleCommand};
+use vivat_core::schedules::{ClusterTime, next_command};
+use vivat_core::state::Schedule;
+use vivat_shared::limits::{JOB_SPEC_BYTES_MAX, SUBMISSION_BYTES_MAX};
+use vivat_shared::schedule::{ScheduleSpec, Trigger};
+
+use super::Leader;
+use crate::calendar::{CalendarError, CronLine, Due, Zone};
+use crate::raft::Handle;
+
+/// The longest sleep. Ends of jobs and changes of schedules wake the loop earlier.
+const TICK: Duration = Duration::from_secs(1);
+/// The pause after a pass that could not start what is due.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How often the clocks are read while no run seems due, to notice that they were set.
+const CLOCKS_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a majority may take to tell the time.
+const CLOCKS_DEADLINE: Duration = Duration::from_secs(2);
+/// If the clocks of the first majority differ by more, the other masters get this long to answer.
+const CLOCKS_TOLERANCE: Duration = Duration::from_millis(200);
+/// Maximum number of schedules in one pass. The next pass takes the rest.
+const PASS_SCHEDULES_MAX: usize = 256;
+
+/// The leader's knowledge of the time.
+#[derive(Default)]
+pub(crate) struct ScheduleClock {
+    pub(crate) wake: Notify,
+    last_reading: Mutex<Option<(Instant, ClusterTime)>>,
+}
+
+impl ScheduleClock {
+    /// Asks the masters for the time. Returns `None` if no majority answers.
+    pub(crate) async fn read(&self, raft: &Handle) -> Option<ClusterTime> {
+        let mut answers = FuturesUnordered::new();
+        for member in raft.members() {
+            if member.voter {
+                answers.push(async move {
+                    raft.describe_member(&member, CLOCKS_DEADLINE).await?.now_ms
+                });
+            }
+        }
+        let voters = answers.len();
+        let mut clocks_ms = Vec::new();
+        let mut time = None;
+        let mut patience = CLOCKS_DEADLINE;
+        while let Ok(Some(answer)) = tokio::time::timeout(patience, answers.next()).await {
+            clocks_ms.extend(answer);
+            time = ClusterTime::from_clocks(clocks_ms.clone(), voters);
+            match time {
+                Some(time) if Duration::from_millis(time.spread_ms()) <= CLOCKS_TOLERANCE => break,
+                Some(_) => patience = CLOCKS_TOLERANCE,
+                None => {}
+            }
+        }
+        *self.last_reading.lock() = Some((Instant::now(), time?));
+        time
+    }
+
+    /// Returns the time by the last reading, or else by this master's clock. No run starts by it.
+    pub(crate) fn estimate(&self, raft: &Handle) -> ClusterTime {
+        let Some((at, time)) = *self.last_reading.lock() else {
+            let now_ms = raft.environment().clock.now_ms();
+            return ClusterTime {
+                earliest_ms: now_ms,
+                latest_ms: now_ms,
+            };
+        };
+        let elapsed_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(0);
+        ClusterTime {
+            earliest_ms: time.earliest_ms + elapsed_ms,
+            latest_ms: time.latest_ms + elapsed_ms,
+        }
+    }
+
+    fn is_stale(&self) -> bool {
+        self.last_reading
+            .lock()
+            .is_none_or(|(at, _)| at.elapsed() >= CLOCKS_INTERVAL)
+    }
+}
+
+/// A specification with what it takes over from the schedules that it follows.
+pub(crate) struct Template {
+    spec: Arc<ScheduleSpec>,
+    zone: Option<String>,
+    cron_line: String,
+    cron_zone: Option<String>,
+}
+
+impl Template {
+    /// Copies only texts, because no entry is applied while the state is read.
+    pub(crate) fn new(state: &State, spec: &Arc<ScheduleSpec>) -> Self {
+        let schedules = state.schedules();
+        let (cron_line, cron_zone) = schedules
+            .chain(spec)
+            .find_map(|spec| match &spec.trigger {
+                Trigger::Cron(line) => Some((line.clone(), spec.zone.clone())),
+                Trigger::After(_) => None,
+            })
+            .unwrap_or_default();
+        Self {
+            spec: Arc::clone(spec),
+            zone: schedules.zone(spec).map(str::to_owned),
+            cron_line,
+            cron_zone,
+        }
+    }
+
+    pub(crate) fn cron(&self) -> Result<CronLine, CalendarError> {
+        CronLine::new(&self.cron_line, &Zone::new(self.cron_zone.as_deref())?)
+    }
+
+    /// Returns the job of a run, or the reason to refuse it. The job fits into a log entry.
+    pub(crate) fn fill(&self, due: Due) -> Result<Box<FilledJob>, String> {
+        let filled = Zone::new(self.zone.as_deref())
+            .and_then(|zone| {
+                Ok(FilledJob {
+                    spec: zone.fill_job(&self.spec.job, due)?,
+                    submission: zone.fill_submission(&self.spec.submission, due)?,
+                })
+            })
+            .map_err(|error| error.to_string())?;
+        let bytes = postcard::experimental::serialized_size(&filled).unwrap_or(usize::MAX);
+        if bytes > JOB_SPEC_BYTES_MAX + SUBMISSION_BYTES_MAX {
+            return Err(format!("the job has more than {JOB_SPEC_BYTES_MAX} bytes"));
+        }
+        Ok(Box::new(filled))
+    }
+}
+
+/// Starts runs until leadership closes.
+pub(super) async fn run(leader: Arc<Leader>) {
+    let passes = async {
+        loop {
+            let sleep = pass(&leader).await;
+            tokio::time::timeout(sleep, leader.schedule_clock.wake.notified())
+                .await
+                .ok();
+        }
+    };
+    leader.closed.run_until_cancelled(passes).await;
+}
+
+/// Proposes what is due. Returns how long to sleep.
+async fn pass(leader: &Leader) -> Duration {
+    let (raft, clock) = (&leader.raft, &leader.schedule_clock);
+    let Some(wake_ms) = raft.read(|state| state.schedules().next_wake_ms()) else {
+        return TICK;
+    };
+    let mut now = clock.estimate(raft);
+    if wake_ms <= now.earliest_ms || clock.is_stale() {
+        match clock.read(raft).await {
+            Some(time) => now = time,
+            None => return RETRY_PAUSE,
+        }
+    }
+    let now_ms = now.earliest_ms;
+    if wake_ms > now_ms {
+        return TICK.min(Duration::from_millis(wake_ms - now_ms));
+    }
+
+    let awake: Vec<(Arc<Schedule>, Template)> = raft.read(|state| {
+        state
+            .schedules()
+            .awake(now_ms)
+            .take(PASS_SCHEDULES_MAX)
+            .map(|schedule| (Arc::clone(schedule), Template::new(state, &schedule.spec)))
+            .collect()
+    });
+    // Counting the missed times of a long outage takes milliseconds for each schedule.
+    let planning = raft.environment().threads.run(move || {
+        awake
+            .iter()
+            .filter_map(|(schedule, template)| plan(schedule, template, now_ms))
+            .collect::<Vec<Command>>()
+    });
+    match leader.propose(planning.await.unwrap_or_default()).await {
+        Ok(replies)
+            if replies
+                .iter()
+                .all(|reply| matches!(reply, Reply::Rejected(_))) =>
+        {
+            RETRY_PAUSE
+        }
+        Ok(_) => Duration::ZERO,
+        Err(error) => {
+            tracing::debug!(term = leader.term, error = %error, "runs not committed");
+            RETRY_PAUSE
+        }
+    }
+}
+
+fn plan(schedule: &Schedule, template: &Template, now_ms: u64) -> Option<Command> {
+    let name = schedule.spec.name.clone();
+    tracing::info!(
+        schedule = name,
+        due_ms = schedule.pending_ms(),
+        "schedule is due"
+    );
+    let command = match template.cron() {
+        Ok(cron) => next_command(schedule, &cron, now_ms, &|due| template.fill(due))?,
+        // Another release has accepted it, for example with a newer zone.
+        Err(error) => ScheduleCommand::Pause {
+            reason: format!("the leader cannot read it: {error}"),
+        },
+    };
+    Some(Command::Schedule { name, command })
+}

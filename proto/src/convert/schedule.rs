@@ -1,0 +1,181 @@
+//! Schedules and their runs.
+
+use vivat_shared::ids::JobId;
+use vivat_shared::job::JobSpec;
+use vivat_shared::schedule::{
+    Missed, Run, RunState, ScheduleSpec, ScheduleView, SkippedTimes, Trigger,
+};
+use vivat_shared::submission::Submission;
+
+use super::details::{details_from_wire, details_to_wire};
+use crate::error::{WireError, collect, required};
+use crate::v1;
+use crate::v1::schedule_trigger::Kind;
+
+impl From<Trigger> for v1::ScheduleTrigger {
+    fn from(trigger: Trigger) -> Self {
+        let kind = match trigger {
+            Trigger::Cron(line) => Kind::Cron(line),
+            Trigger::After(name) => Kind::After(name),
+        };
+        Self { kind: Some(kind) }
+    }
+}
+
+fn trigger(trigger: Option<v1::ScheduleTrigger>) -> Result<Trigger, WireError> {
+    match required(trigger.and_then(|trigger| trigger.kind), "trigger")? {
+        Kind::Cron(line) => Ok(Trigger::Cron(line)),
+        Kind::After(name) => Ok(Trigger::After(name)),
+    }
+}
+
+fn missed(runs_all: bool) -> Missed {
+    if runs_all { Missed::All } else { Missed::Last }
+}
+
+impl From<ScheduleSpec> for v1::PutScheduleRequest {
+    fn from(spec: ScheduleSpec) -> Self {
+        Self {
+            name: spec.name,
+            trigger: Some(spec.trigger.into()),
+            zone: spec.zone,
+            runs_all_missed: spec.missed == Missed::All,
+            job: Some(spec.job.into()),
+            submission: Some(spec.submission.into()),
+            details: details_to_wire(&spec.details),
+            line: spec.line,
+        }
+    }
+}
+
+impl TryFrom<v1::PutScheduleRequest> for ScheduleSpec {
+    type Error = WireError;
+
+    fn try_from(request: v1::PutScheduleRequest) -> Result<Self, WireError> {
+        let job = JobSpec::try_from(required(request.job, "job")?)?;
+        Ok(Self {
+            name: request.name,
+            trigger: trigger(request.trigger)?,
+            zone: request.zone,
+            missed: missed(request.runs_all_missed),
+            submission: request
+                .submission
+                .map_or_else(|| Submission::of_spec(&job), Into::into),
+            job,
+            details: details_from_wire(&request.details),
+            line: request.line,
+        })
+    }
+}
+
+impl From<ScheduleView> for v1::Schedule {
+    fn from(view: ScheduleView) -> Self {
+        Self {
+            name: view.name,
+            owner: view.owner,
+            trigger: Some(view.trigger.into()),
+            zone: view.zone,
+            runs_all_missed: view.missed == Missed::All,
+            line: view.line,
+            pause_reason: view.pause_reason,
+            next_due_ms: view.next_due_ms,
+            wait_reason: view.wait_reason,
+            is_overdue: view.is_overdue,
+            runs: view.runs.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl TryFrom<v1::Schedule> for ScheduleView {
+    type Error = WireError;
+
+    fn try_from(view: v1::Schedule) -> Result<Self, WireError> {
+        Ok(Self {
+            name: view.name,
+            owner: view.owner,
+            trigger: trigger(view.trigger)?,
+            zone: view.zone,
+            missed: missed(view.runs_all_missed),
+            line: view.line,
+            pause_reason: view.pause_reason,
+            next_due_ms: view.next_due_ms,
+            wait_reason: view.wait_reason,
+            is_overdue: view.is_overdue,
+            runs: collect(view.runs)?,
+        })
+    }
+}
+
+impl From<Run> for v1::ScheduleRun {
+    fn from(run: Run) -> Self {
+        let state = match run.state {
+            RunState::Queued => v1::RunState::Queued,
+            RunState::Running => v1::RunState::Running,
+            RunState::Succeeded => v1::RunState::Succeeded,
+            RunState::Failed => v1::RunState::Failed,
+            RunState::Cancelled => v1::RunState::Cancelled,
+            RunState::Refused => v1::RunState::Refused,
+            RunState::Skipped => v1::RunState::Skipped,
+        };
+        Self {
+            due_ms: run.due_ms,
+            job: run.job.map(|job| job.0),
+            state: state.into(),
+            reason: run.reason,
+            is_manual: run.is_manual,
+            skipped: Some(run.skipped.into()),
+        }
+    }
+}
+
+impl TryFrom<v1::ScheduleRun> for Run {
+    type Error = WireError;
+
+    fn try_from(run: v1::ScheduleRun) -> Result<Self, WireError> {
+        let state = match run.state() {
+            v1::RunState::Queued => RunState::Queued,
+            v1::RunState::Running => RunState::Running,
+            v1::RunState::Succeeded => RunState::Succeeded,
+            v1::RunState::Failed => RunState::Failed,
+            v1::RunState::Cancelled => RunState::Cancelled,
+            v1::RunState::Refused => RunState::Refused,
+            v1::RunState::Skipped => RunState::Skipped,
+            v1::RunState::Unspecified => {
+                return Err(WireError::UnknownValue {
+                    field: "state",
+                    value: run.state,
+                });
+            }
+        };
+        Ok(Self {
+            due_ms: run.due_ms,
+            job: run.job.map(JobId),
+            state,
+            reason: run.reason,
+            is_manual: run.is_manual,
+            skipped: run.skipped.unwrap_or_default().into(),
+        })
+    }
+}
+
+impl From<SkippedTimes> for v1::SkippedTimes {
+    fn from(times: SkippedTimes) -> Self {
+        Self {
+            count: times.count,
+            has_more: times.has_more,
+            first_ms: times.first_ms,
+            last_ms: times.last_ms,
+        }
+    }
+}
+
+impl From<v1::SkippedTimes> for SkippedTimes {
+    fn from(times: v1::SkippedTimes) -> Self {
+        Self {
+            count: times.count,
+            has_more: times.has_more,
+            first_ms: times.first_ms,
+            last_ms: times.last_ms,
+        }
+    }
+}
