@@ -182,32 +182,43 @@ enum Parsed {
 }
 
 fn parse(arguments: &[OsString]) -> Result<Invocation, Parsed> {
-    let grammar = config::environment::name_all(Cli::command());
+    let grammar = grammar();
     let config = match config::locate(arguments) {
         Some((path, must_exist)) => {
             config::load(&path, must_exist, &grammar).map_err(Parsed::Failed)?
         }
         None => ConfigFile::default(),
     };
-    let mut grammar = config::inject(grammar, &config);
-    let matches = grammar
-        .try_get_matches_from_mut(arguments)
-        .map_err(|error| {
-            let grammar = config::inject(config::environment::name_all(Cli::command()), &config);
-            explain(
-                &args::help::with_layout(error, grammar, arguments),
-                arguments,
-            )
-        })?;
-    let cli = Cli::from_arg_matches(&matches).map_err(|error| explain(&error, arguments))?;
+    parse_with(grammar, arguments, &config).map_err(|error| {
+        let grammar = config::inject(self::grammar(), &config);
+        explain(
+            &args::help::with_layout(error, grammar, arguments),
+            arguments,
+        )
+    })
+}
+
+fn grammar() -> Command {
+    config::environment::name_all(Cli::command())
+}
+
+/// Parses a line with the defaults of a config file. It prints nothing.
+fn parse_with(
+    grammar: Command,
+    arguments: &[OsString],
+    config: &ConfigFile,
+) -> Result<Invocation, clap::Error> {
+    let mut grammar = config::inject(grammar, config);
+    let matches = grammar.try_get_matches_from_mut(arguments)?;
+    let cli = Cli::from_arg_matches(&matches)?;
     let (path, innermost) = innermost(&matches);
-    let configured = configured(&grammar, &config, &path);
+    let configured = configured(&grammar, config, &path);
     let matches = innermost.clone();
     Ok(Invocation {
         cli,
         matches,
         configured,
-        config,
+        config: config.clone(),
     })
 }
 
@@ -265,16 +276,20 @@ fn explain(error: &clap::Error, arguments: &[OsString]) -> Parsed {
         return Parsed::Text(ExitCode::SUCCESS);
     }
     if asks_json(arguments) {
-        let text = error.to_string();
-        let message = text.split("\n\n").next().unwrap_or_default();
-        let message = message.trim_start_matches("error: ");
-        return Parsed::Failed(Failure::usage(message).hint("see --help"));
+        return Parsed::Failed(Failure::usage(first_paragraph(error)).hint("see --help"));
     }
     let _unread = error.print();
     if let Some(hint) = args::secrets::hint_for_foreign_flag(error) {
         process::terminal::note(&format!("hint: {hint}"));
     }
     Parsed::Text(ExitCode::from(exit::USAGE))
+}
+
+/// Returns what clap has found wrong, without its advice.
+fn first_paragraph(error: &clap::Error) -> String {
+    let text = error.to_string();
+    let message = text.split("\n\n").next().unwrap_or_default();
+    message.trim_start_matches("error: ").to_owned()
 }
 
 /// Returns true if JSON is asked for. Does not ask clap, which may have refused an argument before

@@ -77,8 +77,8 @@ pub fn state(word: &str) -> Cell {
     let cell = Cell::new(word);
     match word {
         "succeeded" | "live" | "leader" => cell.fg(Color::Green),
-        "failed" | "lost" | "unreachable" => cell.fg(Color::Red),
-        "running" | "draining" | "candidate" => cell.fg(Color::Yellow),
+        "failed" | "refused" | "overdue" | "lost" | "unreachable" => cell.fg(Color::Red),
+        "running" | "paused" | "draining" | "candidate" => cell.fg(Color::Yellow),
         "cancelled" | "stopped" => cell.fg(Color::DarkGrey),
         _ => cell,
     }

@@ -14,7 +14,9 @@ use crate::args::Cli;
 const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Run jobs",
-        &["run", "sql", "each", "submit", "mrjob", "program"],
+        &[
+            "run", "sql", "each", "submit", "schedule", "mrjob", "program",
+        ],
     ),
     ("Watch jobs", &["job", "ui", "top"]),
     ("Work with data", &["describe", "data", "value", "gen"]),

@@ -134,6 +134,17 @@ pub enum JobCommand {
     /// Wait until a job ends; the exit code gives its outcome
     #[command(after_help = "Example:\n  vivat job wait job-17 --timeout 10m")]
     Wait(JobWait),
+    /// The job that has a key and a fingerprint, or null; for the Python module
+    #[command(
+        hide = true,
+        after_help = "Example:\n  vivat job find-key monday 3f2a9c0b"
+    )]
+    FindKey {
+        /// The value of --key
+        key: String,
+        /// The value of --fingerprint
+        fingerprint: String,
+    },
     /// Why a job is waiting, for each constraint
     #[command(after_help = "Example:\n  vivat job why job-17")]
     Why(JobRef),

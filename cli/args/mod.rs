@@ -14,8 +14,10 @@ pub mod file_value;
 pub mod help;
 pub mod job;
 pub mod mrjob;
+pub mod placeholders;
 pub mod process;
 pub mod reading;
+pub mod schedule;
 pub mod secrets;
 pub mod service;
 pub mod settings;
@@ -27,6 +29,9 @@ use std::path::PathBuf;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches, Parser, Subcommand, ValueEnum};
+use vivat_view::failure::Failure;
+
+use self::placeholders::Placeholders;
 
 /// The whole command line.
 #[derive(Debug, Parser)]
@@ -220,6 +225,14 @@ pub enum Command {
         #[command(subcommand)]
         command: job::JobCommand,
     },
+    /// Jobs that run by themselves, once for each due time
+    #[command(after_help = "Example:\n  \
+        vivat schedule put nightly --cron '0 3 * * *' -- submit job.toml\n  vivat schedule ls")]
+    Schedule {
+        /// What to do.
+        #[command(subcommand)]
+        command: schedule::ScheduleCommand,
+    },
     /// The catalogue of programs
     #[command(after_help = "Example:\n  vivat program list\n  vivat program show grep")]
     Program {
@@ -395,6 +408,8 @@ pub enum ConfigCommand {
 pub struct FlagSources<'a> {
     matches: &'a ArgMatches,
     configured: &'a [String],
+    /// Set if the command is the job of a schedule.
+    pub placeholders: Option<&'a Placeholders>,
 }
 
 /// Where a value comes from. Later variants override earlier ones.
@@ -415,6 +430,19 @@ impl<'a> FlagSources<'a> {
         Self {
             matches,
             configured,
+            placeholders: None,
+        }
+    }
+
+    /// Returns the text of a file that the command names. For a schedule, it masks placeholders.
+    ///
+    /// # Errors
+    ///
+    /// Exit 2 if a placeholder is invalid.
+    pub fn masked(&self, text: String) -> Result<String, Failure> {
+        match self.placeholders {
+            Some(placeholders) => placeholders.mask(&text),
+            None => Ok(text),
         }
     }
 

@@ -137,9 +137,13 @@ pub struct JobArgs {
     #[arg(long = "secret", value_name = "NAME")]
     #[serde(rename = "secret", deserialize_with = "list")]
     pub secrets: Vec<String>,
-    /// Submit only once: the same key always returns the same job
+    /// Submit only once: the same key and line give the same job
     #[arg(long, value_name = "KEY")]
     pub key: Option<String>,
+    /// What --key compares in the place of this line, or `none`; for the Python module
+    #[arg(long, hide = true, value_name = "HASH")]
+    #[serde(skip)]
+    pub fingerprint: Option<String>,
     /// Stop waiting after this time; the job keeps running
     #[arg(long, value_name = "TIME")]
     #[serde(skip)]

@@ -17,6 +17,7 @@ mod program;
 mod relay;
 mod result;
 mod run;
+mod schedule;
 mod service;
 mod share;
 #[cfg_attr(lite, path = "../lite/sql.rs")]
@@ -55,6 +56,7 @@ pub async fn dispatch(app: &App, command: Command, given: &FlagSources<'_>) -> R
         Command::Describe(args) => describe::describe(app, args).await,
         Command::Mrjob(args) => mrjob::mrjob(app, *args, given).await,
         Command::Job { command } => job::job(app, command, given).await,
+        Command::Schedule { command } => schedule::schedule(app, command).await,
         Command::Program { command } => program::program(app, command),
         Command::Dev(args) => dev::dev(app, args).await,
         Command::Master(args) => master::master(app, args).await,

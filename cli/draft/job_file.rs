@@ -154,15 +154,18 @@ impl ParamFile {
     }
 }
 
-/// Reads a job file.
+/// Reads the job file that a word names, or makes one for the program of that name.
 ///
 /// # Errors
 ///
 /// Exit 3 if it does not exist, 2 if it is wrong, with the line.
-pub fn load(path: &Path) -> Result<JobFile, Failure> {
+pub fn load(word: &str, given: &FlagSources<'_>) -> Result<JobFile, Failure> {
+    let Some(path) = &crate::args::job::job_file(word) else {
+        return Ok(JobFile::for_program(word));
+    };
     let text = std::fs::read_to_string(path)
         .map_err(|error| Failure::file("read the job file", path, &error))?;
-    parse(&text, path)
+    parse(&given.masked(text)?, path)
 }
 
 /// Reads a job file's text.

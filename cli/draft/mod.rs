@@ -1,6 +1,7 @@
 //! Turns flags and a job file into a job's specification, and checks it before anything is
 //! submitted.
 
+mod format;
 pub mod inputs;
 pub mod job_file;
 pub mod outages;
@@ -11,6 +12,8 @@ pub mod piped;
 pub mod programs;
 pub mod reading;
 mod reducers;
+pub mod request;
+mod scheduled;
 pub mod secrets;
 mod step_names;
 mod table_output;
@@ -19,12 +22,13 @@ pub mod task_flags;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use vivat_files::source::{OwnOutput, Sharing};
-use vivat_programs::{Executable, Format, ParameterError, Parameters, ProgramEntry};
+use vivat_files::source::Sharing;
+use vivat_programs::{Executable, ParameterError, Parameters};
 use vivat_shared::details::Details;
 use vivat_shared::job::{
     HostIdentity, InputFormat, JobSpec, OutputLocation, SideFile, StepInput, StepSpec,
 };
+use vivat_shared::keys::KeyRecord;
 use vivat_shared::limits::NAME_BYTES_MAX;
 use vivat_shared::notify::Notify;
 use vivat_shared::reading::Reading;
@@ -34,15 +38,17 @@ use vivat_view::failure::Failure;
 use vivat_view::quantity::{ByteSize, TimeSpan};
 use vivat_view::query;
 
+use self::format::input_format;
 use self::job_file::{JobFile, StepFile};
 use self::paths::Location;
 use self::piped::Piped;
 use self::reading::{check_reading, check_values, is_typed, reading_of, table_format};
+use self::request::Request;
+use self::scheduled::sampled;
 use self::secrets::{NamedSecrets, SecretSource};
 use self::step_names::{check_names, step_input};
 use crate::args::FlagSources;
-use crate::args::job::{ProgramArgs, job_file};
-use crate::args::reading::FormatArg;
+use crate::args::job::ProgramArgs;
 use crate::args::settings::{JobArgs, Param};
 
 type SideFiles = Vec<(String, Location)>;
@@ -60,6 +66,10 @@ pub struct Draft {
     pub steps: Vec<StepSpec>,
     /// The key, when one is named.
     pub key: Option<String>,
+    /// What the key stands for.
+    pub request: Request,
+    /// The job that the same key and request have submitted before.
+    pub earlier: Option<KeyRecord>,
     /// The resolved side files, by name.
     pub side_files: SideFiles,
     /// The secrets that the job names.
@@ -78,7 +88,7 @@ pub struct Draft {
     /// no such program runs as a query.
     over_text: Option<(Vec<StepSpec>, SideFiles)>,
     /// Keeps the copies of piped inputs.
-    piped: Vec<Piped>,
+    pub piped: Vec<Piped>,
     settings: JobArgs,
     notify: Option<Notify>,
 }
@@ -121,30 +131,26 @@ impl Draft {
         first: Option<Self>,
     ) -> Result<Self, Failure> {
         let (what, module) = what.with_module();
-        let file = match job_file(&what.program) {
-            Some(path) => job_file::load(&path)?,
-            None => JobFile::for_program(&what.program),
-        };
+        let file = job_file::load(&what.program, given)?;
         let mut settings = settings(&file, args, given, first.as_ref())?;
         let params: Vec<Param> = args.params.iter().cloned().chain(module).collect();
         let typed_inputs = inputs::typed(what, &file);
         let steps = steps(&file.step, &params, &settings, given);
         let steps = steps.map_err(|failure| inputs::with_input(failure, &typed_inputs))?;
         let secrets = NamedSecrets::for_job(&settings.secrets, &steps, source)?;
-        settings.name.get_or_insert_with(|| name_of(&steps));
-        let is_asked = given.is_set("speculation") || file.has_key("speculation");
-        settings.speculation &= is_asked || task_flags::has_backups_by_default(&steps, &settings);
+        set_defaults(&mut settings, &steps, &file, given);
         let typed_inputs = typed_inputs?;
         let submission = inputs::submission(&steps, &typed_inputs);
         let mut inputs = inputs::locations(&typed_inputs, directory)?;
         let (output, details) = own_output::outputs(&settings, args, directory)?;
         let own = own_output::own_output(&details, output.as_ref(), false);
-        let found = input_format(&steps, &settings, &inputs, &own)?;
+        let found = input_format(&steps, &settings, &sampled(&inputs, given)?, &own)?;
         let (format, mut reading) = (found.input, settings.reading.reading(found.table));
         check_flags(&steps, &settings, &reading, format)?;
         let expanded = [false, true].map(|is_typed| expand(&steps, format, is_typed));
         let notify = settings.notify.as_deref().map(notify).transpose()?;
         let side_files = side_files(file.side_files, args, directory)?;
+        let request = Request::new(&steps, &settings, &inputs, output.as_ref(), &side_files);
         let [of_text, of_types] = expanded.map(|expanded| {
             let (mut expanded, mut side_files) = (expanded?, side_files.clone());
             task_flags::apply(&mut expanded, &settings)?;
@@ -153,17 +159,17 @@ impl Draft {
         });
         let (mut of_text, mut of_types) = (of_text?, of_types?);
         // Pipes are read last, so that a mistake in a flag is reported at once.
-        let (piped, inputs) = match first {
-            Some(first) => (first.piped, first.inputs),
-            None => (inputs::take_piped(&mut inputs)?, inputs),
+        let (piped, inputs, request) = match first {
+            Some(first) => (first.piped, first.inputs, first.request),
+            None => (inputs::take_piped(&mut inputs)?, inputs, request),
         };
         if !piped.is_empty() && settings.format.is_none() && format == InputFormat::Csv {
             reading.table = table_format(&inputs, &own, &settings.reading);
             check_reading(&reading, format)?;
         }
         add_reading(of_text.0.iter_mut().chain(&mut of_types.0), &reading);
-        let is_typed =
-            of_text.0 != of_types.0 && is_typed(&inputs, &own, &steps, &settings, &reading);
+        let is_typed = of_text.0 != of_types.0
+            && is_typed(&sampled(&inputs, given)?, &own, &steps, &settings, &reading);
         let ((mut expanded, side_files), over_text) = match is_typed {
             true => (of_types, Some(of_text)),
             false => (of_text, None),
@@ -175,6 +181,8 @@ impl Draft {
             format,
             steps: expanded,
             key: settings.key.clone(),
+            request,
+            earlier: None,
             side_files,
             secrets,
             typed: submission,
@@ -229,6 +237,20 @@ impl Draft {
         let places = self.inputs.iter().chain(&self.output).chain(side_files);
         let here = places.filter(|place| !place.everyone);
         here.map(|place| Path::new(&place.path))
+    }
+
+    /// Returns the specification with which workers write the output themselves.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::spec`].
+    pub fn spec_in_place(&self) -> Result<JobSpec, Failure> {
+        let host = vivat_client::host::identity();
+        let output = self.output.clone().map(|place| place.output(&host));
+        self.spec(
+            output.unwrap_or(OutputLocation::Dataset { name: None }),
+            &host,
+        )
     }
 
     /// Returns the specification, with this output.
@@ -296,6 +318,18 @@ fn settings(
         settings.reducers = first.settings.reducers;
     }
     Ok(settings)
+}
+
+/// Sets the defaults that depend on the steps.
+fn set_defaults(
+    settings: &mut JobArgs,
+    steps: &[StepSpec],
+    file: &JobFile,
+    given: &FlagSources<'_>,
+) {
+    settings.name.get_or_insert_with(|| name_of(steps));
+    let is_asked = given.is_set("speculation") || file.has_key("speculation");
+    settings.speculation &= is_asked || task_flags::has_backups_by_default(steps, settings);
 }
 
 /// Returns the side files of a job file and of the flags.
@@ -501,72 +535,6 @@ fn notify(typed: &str) -> Result<Notify, Failure> {
         .filter(|argv| !argv.is_empty())
         .ok_or_else(|| Failure::usage(format!("--notify: neither a URL nor a command: {typed}")))?;
     Ok(Notify::Command { argv })
-}
-
-fn input_format(
-    steps: &[StepSpec],
-    settings: &JobArgs,
-    inputs: &[Location],
-    own: &OwnOutput,
-) -> Result<FormatArg, Failure> {
-    Ok(match settings.format {
-        Some(format) => accepted(steps, format)?,
-        None => match usual_format(steps)? {
-            InputFormat::Csv => FormatArg {
-                input: InputFormat::Csv,
-                table: table_format(inputs, own, &settings.reading),
-            },
-            other => other.into(),
-        },
-    })
-}
-
-fn accepted(steps: &[StepSpec], asked: FormatArg) -> Result<FormatArg, Failure> {
-    let (entry, format) = (first(steps)?, asked.input);
-    if entry.accepts(format) {
-        return Ok(asked);
-    }
-    let formats: Vec<String> = entry.formats.iter().map(ToString::to_string).collect();
-    Err(Failure::usage(format!(
-        "{} does not read the format {format}: it reads {}",
-        entry.name,
-        formats.join(", ")
-    )))
-}
-
-/// Returns the default format: text if the first program reads it, or else the first format that it
-/// reads.
-fn usual_format(steps: &[StepSpec]) -> Result<InputFormat, Failure> {
-    let entry = first(steps)?;
-    // A query finds the format of each file itself.
-    if query::reads_input(steps) || steps.first().is_some_and(query::is_each) {
-        return Ok(InputFormat::WholeFile);
-    }
-    if steps
-        .first()
-        .is_some_and(|it| vivat_programs::asks_a_table(it) || query::is_query(it))
-    {
-        return Ok(InputFormat::Csv);
-    }
-    if entry.accepts(InputFormat::Text) {
-        return Ok(InputFormat::Text);
-    }
-    match entry.formats.first() {
-        Some(Format::Csv) => Ok(InputFormat::Csv),
-        Some(Format::WholeFile) => Ok(InputFormat::WholeFile),
-        Some(Format::Text) | None => Ok(InputFormat::Text),
-        Some(Format::Fixed) => Err(Failure::usage(format!(
-            "{} needs --format fixed:N",
-            entry.name
-        ))),
-    }
-}
-
-fn first(steps: &[StepSpec]) -> Result<&'static ProgramEntry, Failure> {
-    let step = steps
-        .first()
-        .ok_or_else(|| Failure::usage("a job needs a step"))?;
-    programs::find(&step.program)
 }
 
 /// Returns a directory of this machine as a place for output.

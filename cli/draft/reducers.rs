@@ -67,7 +67,7 @@ impl Draft {
 
         let sizes = match first.settings.size_hint {
             Some(size) => vec![size.0],
-            None => first.file_sizes(app).await?,
+            None => first.file_sizes(app, given).await?,
         };
         with_count(reducers(&sizes, first.settings.split_size.0))
     }
@@ -96,12 +96,12 @@ impl Draft {
         Ok(Vec::new())
     }
 
-    async fn file_sizes(&self, app: &App) -> Result<Vec<u64>, Failure> {
+    async fn file_sizes(&self, app: &App, given: &FlagSources<'_>) -> Result<Vec<u64>, Failure> {
         let client = app.cluster.as_ref().map(|_| app.client()).transpose()?;
         let (host, mut sizes) = (host::identity(), Vec::new());
         let own = self.own_output();
         let _wait = super::outages::wait_for_stores(app, self.settings.outage_wait);
-        for input in &self.inputs {
+        for input in super::sampled(&self.inputs, given)?.iter() {
             match files_of(&input.clone().input(&host), &own, client.as_ref()).await {
                 Ok(files) => sizes.extend(files.iter().map(|planned| planned.file.bytes)),
                 Err(cause) => {

@@ -196,3 +196,44 @@ fn links_lead_through_all_pages_and_each_fits_a_phone() {
         );
     }
 }
+
+#[test]
+fn open_list_of_schedules_gets_a_mark_for_each_run_that_leads_to_its_job() {
+    let cluster = Cluster::start(Shape {
+        masters: 1,
+        workers: 1,
+        slots: 1,
+    });
+    fs::write(cluster.path("2020.txt"), "a word\n").unwrap();
+    let put = ["schedule", "put", "words", "--cron=0 0 29 2 *", "--"];
+    cluster.run(&[&put[..], &["submit", "word-count", "{due:%Y}.txt"]].concat());
+    let ui = Ui::start(&cluster);
+    let url = format!("http://{}/schedules", ui.address);
+    let Some(mut browser) = Browser::open(&cluster, &url) else {
+        return;
+    };
+    let phone = json!({"width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": false});
+    browser.ask("Emulation.setDeviceMetricsOverride", phone);
+    browser.await_true("document.querySelector('time')?.dateTime.endsWith('-02-29T00:00:00Z')");
+
+    cluster.run(&["schedule", "run", "words", "--due=2020-02-29", "--wait"]);
+    cluster.run(&["schedule", "run", "words", "--due=2024-02-29"]);
+    let marks = "[...document.querySelectorAll('.mark')]";
+    browser.await_true(&format!(
+        "{marks}.map(mark => mark.innerText).join('') == '✓×'"
+    ));
+    let colours = browser.value(&format!(
+        "{marks}.map(mark => getComputedStyle(mark).color)"
+    ));
+    assert_ne!(colours[0], colours[1]);
+
+    for (link, text) in [
+        (".mark.failed", "by the schedule words, due 2024-02-29"),
+        ("a.brand", "Schedule words: 2024-02-29T00:00:00Z failed"),
+        ("a[href='/schedules/words']", "{due:%Y}.txt"),
+    ] {
+        browser.await_true("document.documentElement.scrollWidth <= 390");
+        browser.value(&format!("document.querySelector({link:?}).click()"));
+        browser.await_true(&format!("document.body?.innerText.includes({text:?})"));
+    }
+}

@@ -9,9 +9,12 @@ mod masters;
 mod members;
 mod snapshot;
 
+use std::time::Duration;
+
 use serde_json::json;
-use vivat_client::{ClusterView, MasterView, NodeView};
+use vivat_client::{ClusterView, LeaderClient, MasterView, NodeView};
 use vivat_identity::Credential;
+use vivat_shared::keys::KeyUsage;
 use vivat_view::cluster::{
     Cluster, level, not_stored, status, unstored, why_no_leader, why_not_following,
 };
@@ -62,14 +65,17 @@ pub async fn cluster(app: &App, command: ClusterCommand) -> Result<(), Failure> 
         ClusterCommand::Status => {
             let client = app.client()?;
             let view = status(&client).await?;
-            // Skip the extra calls for scripts: they poll often, also during elections, and the
+            // Skip the other calls for scripts: they poll often, also during elections, and the
             // metrics have the same data.
             if app.print.is_json() {
-                return print_status(app, &view, &[]);
+                return print_status(app, &view, &[], &cut_keys(&client, &view).await);
             }
-            let (nodes, unstored) =
-                tokio::join!(workers_if_quick(&client, &view), unstored(&client, &view));
-            print_status(app, &view, nodes.as_deref().unwrap_or_default())?;
+            let (nodes, unstored, keys) = tokio::join!(
+                workers_if_quick(&client, &view),
+                unstored(&client, &view),
+                cut_keys(&client, &view)
+            );
+            print_status(app, &view, nodes.as_deref().unwrap_or_default(), &keys)?;
             note_unknown_health(app, &view, nodes.as_deref());
             if let Some(jobs) = unstored {
                 app.note(&not_stored(&jobs));
@@ -108,7 +114,28 @@ async fn view(app: &App) -> Result<ClusterView, Failure> {
     status(&app.client()?).await
 }
 
-fn print_status(app: &App, view: &ClusterView, nodes: &[NodeView]) -> Result<(), Failure> {
+/// Returns the owners whose keys are dropped early, if a leader tells them soon.
+async fn cut_keys(client: &LeaderClient, view: &ClusterView) -> Vec<KeyUsage> {
+    const WAIT_MAX: Duration = Duration::from_millis(500);
+    let leads = |master: &MasterView| master.reachable && Some(master.seat) == view.leader_seat;
+    if !view.masters.iter().any(leads) {
+        return Vec::new();
+    }
+    match tokio::time::timeout(WAIT_MAX, client.key_usage()).await {
+        Ok(Ok(owners)) => owners
+            .into_iter()
+            .filter(|owner| owner.is_cut_short)
+            .collect(),
+        Ok(Err(_)) | Err(_) => Vec::new(),
+    }
+}
+
+fn print_status(
+    app: &App,
+    view: &ClusterView,
+    nodes: &[NodeView],
+    cut_keys: &[KeyUsage],
+) -> Result<(), Failure> {
     let own = app
         .identity
         .as_deref()
@@ -135,6 +162,18 @@ fn print_status(app: &App, view: &ClusterView, nodes: &[NodeView]) -> Result<(),
         lines.push(("health", worker.text));
     }
     lines.push(("jobs", cluster.jobs.to_string()));
+    lines.extend(
+        cut_keys
+            .iter()
+            .map(|usage| ("keys", vivat_view::cluster::keys_cut_short(usage))),
+    );
+    json["keys_cut_short"] = cut_keys
+        .iter()
+        .map(|usage| {
+            let kept_ms = usage.oldest_age_ms;
+            json!({"owner": usage.owner, "keys": usage.keys, "kept_ms": kept_ms})
+        })
+        .collect();
     app.show(&json, id, &(facts(lines, 9) + "\n"))?;
     match app.print {
         Print::Table | Print::Wide => members(app, view),

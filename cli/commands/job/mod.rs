@@ -4,7 +4,7 @@ mod curve;
 mod failures;
 mod logs;
 mod output;
-mod plan;
+pub mod plan;
 mod plan_reuse;
 mod plan_view;
 mod plan_workers;
@@ -30,7 +30,9 @@ use crate::app::progress::Progress;
 use crate::app::table::{TextTable, number, text};
 use crate::args::job::JobCommand;
 use crate::args::{FlagSources, Print};
+use crate::commands::run::repeat;
 use crate::commands::share;
+use crate::draft::request::Request;
 
 pub use curve::table as rounds_table;
 pub use show::{find, summary};
@@ -53,6 +55,11 @@ pub async fn job(app: &App, command: JobCommand, given: &FlagSources<'_>) -> Res
             wait::wait(app, &client, wait, Progress::with_counters(app)).await
         }
         JobCommand::Wait(wait) => wait::wait(app, &client, wait, Progress::new(app)).await,
+        JobCommand::FindKey { key, fingerprint } => {
+            let found =
+                repeat::find(&client, &key, &Request::from_fingerprint(fingerprint)).await?;
+            app.json(&found.map(|record| repeat::summary(&key, record)))
+        }
         JobCommand::Why(job) => why(app, &client, job.job).await,
         JobCommand::Cancel { job, yes: _ } => cancel(app, &client, job.job).await,
         JobCommand::Share { job, share } => {

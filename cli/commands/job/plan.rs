@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use vivat_client::data::DatasetView;
-use vivat_client::{ClientError, LeaderClient, host};
+use vivat_client::{ClientError, LeaderClient};
 use vivat_files::output::{Contents, Layout, Output, Owner};
 use vivat_files::remote::{Stores, off_runtime};
 use vivat_files::source::{Cutting, InputPreview, Preview, Sharing, preview, waiting};
@@ -33,12 +33,7 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
         Some(_) => Some(app.client()?),
         None => None,
     };
-    let host = host::identity();
-    let output = draft.output.clone().map(|place| place.output(&host));
-    let spec = draft.spec(
-        output.unwrap_or(OutputLocation::Dataset { name: None }),
-        &host,
-    )?;
+    let spec = draft.spec_in_place()?;
     let files: Vec<&Path> = draft.files_of_this_host().collect();
     let (mut nodes, mut uploads) = (Vec::new(), false);
     if let Some(client) = &client {
@@ -51,16 +46,7 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
     let client = client.as_ref();
     let map_slots = client.map_or(embedded::slots(), |_| slots);
     let found = inputs(&draft, &spec, client, map_slots).await?;
-    let action = match &draft.output {
-        Some(_) if let Some(table) = draft.table_output().filter(|table| table.is_delta) => {
-            OutputAction::Delta {
-                appends: table.appends,
-            }
-        }
-        Some(place) if is_left_to_workers(&draft, client, &place.path) => OutputAction::Unknown,
-        Some(_) => action(&draft, &spec, client).await?,
-        None => OutputAction::Unnamed,
-    };
+    let action = action(&draft, &spec, client).await?;
     let inputs = named_inputs(&draft, &spec, client, found.patterns);
     let steps = spec.steps.iter().map(|step| Step {
         program: &step.program,
@@ -94,6 +80,30 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
         reuse: Reuse::find(&draft, &spec, client, uploads).await?,
     };
     app.show(&plan, &spec.name, &facts(plan.facts(action.text()), 10))
+}
+
+/// Lists the inputs as the plan does.
+///
+/// # Errors
+///
+/// If one is missing or cannot be read.
+pub async fn check_inputs(client: &LeaderClient, draft: &Draft) -> Result<(), Failure> {
+    inputs(draft, &draft.spec_in_place()?, Some(client), 1)
+        .await
+        .map(drop)
+}
+
+/// Returns what the plan says if the job could not write its output now.
+///
+/// # Errors
+///
+/// If the output cannot be listed.
+pub async fn output_refusal(
+    client: &LeaderClient,
+    draft: &Draft,
+) -> Result<Option<String>, Failure> {
+    let action = action(draft, &draft.spec_in_place()?, Some(client)).await?;
+    Ok(matches!(action, OutputAction::Refused { .. }).then(|| action.text()))
 }
 
 /// Returns true if a secret of the workers may open a place. This machine's keys could then lead to
@@ -217,6 +227,17 @@ async fn action(
     spec: &JobSpec,
     client: Option<&LeaderClient>,
 ) -> Result<OutputAction, Failure> {
+    let Some(place) = &draft.output else {
+        return Ok(OutputAction::Unnamed);
+    };
+    if let Some(table) = draft.table_output().filter(|table| table.is_delta) {
+        let appends = table.appends;
+        return Ok(OutputAction::Delta { appends });
+    }
+    if is_left_to_workers(draft, client, &place.path) {
+        return Ok(OutputAction::Unknown);
+    }
+
     let layout = Layout::from_spec(spec);
     let output = Output::new(
         &spec.output,
@@ -247,7 +268,9 @@ async fn action(
     };
     Ok(match there {
         None => OutputAction::Created,
-        Some((files, bytes)) if spec.overwrite => OutputAction::Replaced { files, bytes },
+        Some((files, bytes)) if spec.overwrite || draft.reuses() => {
+            OutputAction::Replaced { files, bytes }
+        }
         Some(_) => OutputAction::Refused {
             by_overwrite: false,
         },

@@ -12,13 +12,12 @@ use crate::app::App;
 use crate::app::progress::Progress;
 use crate::args::job::RetryArgs;
 use crate::commands::data::uploads;
+use crate::commands::run::repeat::once_key;
 
 /// Retries, and waits when asked to.
 pub async fn retry(app: &App, client: &LeaderClient, args: RetryArgs) -> Result<(), Failure> {
     let job = args.job.job;
-    let key = args
-        .key
-        .unwrap_or_else(|| format!("once-{:032x}", rand::random::<u128>()));
+    let key = args.key.unwrap_or_else(once_key);
     let step = client.retry_job(&key, job).await?;
     note_uploads(app, client, job).await;
     if !args.wait {

@@ -96,6 +96,7 @@ async fn draft(
         more_inputs: Vec::new(),
     };
     let mut draft = Draft::sized(app, what, &args.job, given, here).await?;
+    draft.request.ignore_directory(scratch);
     // The script's own number of reducers overrides the flag, because the result may depend on it.
     // The flag is for steps that set none.
     for (step, reducers) in draft.steps.iter_mut().zip(&text.reducers) {

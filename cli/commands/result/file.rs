@@ -19,7 +19,9 @@ use super::staged::StagedPath;
 use super::table_file::{self, Encoding, StoredTable};
 use crate::app::App;
 use crate::args::job::ResultFormat;
+use crate::commands::run::repeat;
 use crate::draft::paths::{Location, LocationKind};
+use crate::draft::request::Request;
 use crate::draft::{Draft, local_output};
 use crate::process::temporary::TemporaryDir;
 
@@ -34,6 +36,10 @@ pub struct ResultFile {
     /// A file that exists is replaced.
     overwrites: bool,
     scratch: TemporaryDir,
+    /// The cluster keeps the result of this key and request until the file is written.
+    kept_for: Option<(String, Request)>,
+    /// An earlier command with the same key may have written the file.
+    is_repeated: bool,
 }
 
 impl ResultFile {
@@ -76,7 +82,7 @@ impl ResultFile {
         }
         let file = draft.output.take();
         match &file {
-            Some(place) => check_file(place, draft.overwrites())?,
+            Some(place) => check_file(place, draft.overwrites() || draft.earlier.is_some())?,
             None => table_file::check_terminal(format, "add --output FILE, or > FILE")?,
         }
         let scratch = table_file::job_scratch(app)?;
@@ -85,12 +91,15 @@ impl ResultFile {
         if let Some(place) = &file {
             set_final_file(app, draft, place);
         }
+        let key = repeat::lasting_place(draft).and(repeat::lasting_key(draft));
         Ok(Some(Self {
             format,
             encoding: Encoding::new(&draft.steps),
             file,
             overwrites: draft.overwrites(),
             scratch,
+            kept_for: key.map(|key| (key.to_owned(), draft.request.clone())),
+            is_repeated: draft.earlier.is_some(),
         }))
     }
 
@@ -104,8 +113,19 @@ impl ResultFile {
         if self.file.is_none() && app.print.is_json() {
             return Ok(());
         }
+        let fetched = self.scratch.path().join("result");
+        if let Some(place) = self.file.as_ref().filter(|_| self.is_repeated)
+            && (!fetched.exists() || !self.overwrites && Path::new(&place.path).exists())
+        {
+            app.note(&format!(
+                "{} exists, and is not written again",
+                place.display
+            ));
+            return Ok(());
+        }
+
         let table = StoredTable {
-            parts: parts::parts(&self.scratch.path().join("result"))?,
+            parts: parts::parts(&fetched)?,
             encoding: self.encoding,
         };
         let Some(place) = &self.file else {
@@ -119,6 +139,9 @@ impl ResultFile {
         };
         table_file::write_to(app, table, self.format, staged.create_file()?, path).await?;
         staged.commit()?;
+        if let Some((key, request)) = &self.kept_for {
+            repeat::release_result(app, key, request).await;
+        }
         app.note(&format!("its result is in {}", place.display));
         Ok(())
     }

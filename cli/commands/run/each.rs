@@ -18,7 +18,23 @@ use crate::draft::secrets::SecretSource;
 use crate::draft::{Draft, paths};
 
 /// Runs the command.
-pub async fn each(app: &App, mut args: EachArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
+pub async fn each(app: &App, args: EachArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
+    let (detaches, timeout) = (args.detach, args.job.timeout);
+    let mut draft = draft(app, args, given)?;
+    fit_to_cluster(app, &mut draft).await?;
+    if detaches {
+        submit_as(app, draft, false, None).await
+    } else {
+        run_draft(app, draft, timeout, &check_success).await
+    }
+}
+
+/// Returns the job of the command.
+///
+/// # Errors
+///
+/// Exit 2 for flags without effect, and those of [`Draft::new`].
+pub fn draft(app: &App, mut args: EachArgs, given: &FlagSources<'_>) -> Result<Draft, Failure> {
     if given.explicit("reducers") && matches!(args.job.reducers, Reducers::Count(1..)) {
         return Err(Failure::usage(
             "--reducers has no effect: `each` has no shuffle",
@@ -36,18 +52,13 @@ pub async fn each(app: &App, mut args: EachArgs, given: &FlagSources<'_>) -> Res
         inputs: args.inputs,
         more_inputs: Vec::new(),
     };
-    let mut draft = Draft::new(
+    Draft::new(
         what,
         &args.job,
         given,
         &paths::current_dir()?,
         SecretSource::new(app),
-    )?;
-    fit_to_cluster(app, &mut draft).await?;
-    match args.detach {
-        true => submit_as(app, draft, false, None).await,
-        false => run_draft(app, draft, args.job.timeout, &check_success).await,
-    }
+    )
 }
 
 /// Lets `job plan` take a line of `each`. For other programs, what follows `--` is input.

@@ -36,6 +36,8 @@ pub struct Fetch {
     replaces: Option<OutputIdentity>,
     /// The files that `each` has made of that result's inputs.
     earlier_results: Vec<String>,
+    /// The dataset stays for a repeated line.
+    keeps_dataset: bool,
 }
 
 impl Fetch {
@@ -75,6 +77,7 @@ impl Fetch {
                 .map(|file| file.name)
                 .collect(),
             place,
+            keeps_dataset: super::repeat::keeps_result(draft),
             replaces: found.replaces,
         })
     }
@@ -165,7 +168,9 @@ impl Fetch {
         if dropped > 0 {
             app.note(&dropped_results(dropped).text);
         }
-        remove_fetched(app, client, name).await;
+        if !self.keeps_dataset {
+            remove_fetched(app, client, name).await;
+        }
         Ok(())
     }
 }

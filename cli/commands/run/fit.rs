@@ -13,8 +13,7 @@ use crate::app::App;
 use crate::draft::Draft;
 use crate::draft::paths::LocationKind;
 
-/// Lets programs over typed tables read rows of text if the cluster is too old for queries. Finds
-/// the dataset to reuse, and says if no worker has what the job needs.
+/// Finds the job that has the key, or else the dataset to reuse, and calls [`fit_to_workers`].
 ///
 /// # Errors
 ///
@@ -23,16 +22,12 @@ pub async fn fit_to_cluster(app: &App, draft: &mut Draft) -> Result<(), Failure>
     if app.cluster.is_none() {
         return crate::tables::require().or_else(|_| check_for_lite(draft));
     }
-    let has_needs = draft
-        .steps
-        .iter()
-        .any(|it| !Resources::from_step(it).is_empty());
-    if !(draft.has_typed_programs() || draft.reuses() || has_needs) {
+    super::repeat::look_up(app, draft).await?;
+    if draft.earlier.is_some() {
         return Ok(());
     }
-    let client = app.client()?;
     if draft.reuses()
-        && let Some(dataset) = replaced_dataset(&client, draft).await?
+        && let Some(dataset) = replaced_dataset(&app.client()?, draft).await?
     {
         if !draft.may_replace(&dataset) {
             let message = format!("output exists: no job has written {SCHEME}{}", dataset.name);
@@ -45,6 +40,24 @@ pub async fn fit_to_cluster(app: &App, draft: &mut Draft) -> Result<(), Failure>
             .parameters
             .insert(EARLIER.to_owned(), true.to_string());
     }
+    fit_to_workers(app, draft).await
+}
+
+/// Lets programs over typed tables read rows of text if the cluster is too old for queries, and
+/// says if no worker has what the job needs.
+///
+/// # Errors
+///
+/// If there is no leader, or the job needs tables that no worker has.
+pub async fn fit_to_workers(app: &App, draft: &mut Draft) -> Result<(), Failure> {
+    let has_needs = draft
+        .steps
+        .iter()
+        .any(|it| !Resources::from_step(it).is_empty());
+    if !(draft.has_typed_programs() || draft.reuses() || has_needs) {
+        return Ok(());
+    }
+    let client = app.client()?;
     let (cluster, nodes) = tokio::try_join!(client.cluster_status(), client.list_workers())?;
     // Somebody may also put a dataset of that name while the job runs.
     draft.masters_know_reuse = cluster.level >= Level::V0_5.0

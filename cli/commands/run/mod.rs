@@ -6,7 +6,8 @@ pub mod embedded;
 mod fetch;
 pub mod fit;
 pub mod input_names;
-mod remarks;
+pub mod remarks;
+pub mod repeat;
 mod reupload;
 pub mod sequential;
 pub mod submit;
@@ -21,6 +22,7 @@ use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 use vivat_shared::view::JobView;
+use vivat_view::details::Remark;
 use vivat_view::failed_inputs::{self, InputCounts};
 use vivat_view::failure::{Failure, exit};
 use vivat_view::hints::check_success;
@@ -65,6 +67,7 @@ pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<()
         logs::finish_echo(app);
         return ran;
     }
+    draft.request.set_output_format(args.output_format);
     fit_to_cluster(app, &mut draft).await?;
     let written = ResultFile::redirect(app, &mut draft, args.output_format)?;
     if let Some(advice) = draft.advice() {
@@ -108,13 +111,11 @@ async fn run_watched(
     ui: bool,
 ) -> Result<(), Failure> {
     if app.cluster.is_none() {
-        check_embedded(&draft)?;
-        draft.details.add(&logs::start_echo(app));
-        if draft.notifies() {
-            app.note(
-                "no notification is sent: the cluster inside this process ends with the command",
-            );
-        }
+        prepare_embedded(app, &mut draft)?;
+    }
+    repeat::look_up(app, &mut draft).await?;
+    if let Some(record) = draft.earlier.filter(|record| record.is_forgotten) {
+        return repeat::end_forgotten(app, &draft, record);
     }
     remarks::note_early(app, &mut draft);
     fit::note_missing_secrets(app, &draft.secrets.names).await?;
@@ -138,6 +139,7 @@ async fn run_watched(
             ended,
         };
         let page = page(app, &client, ui).await?;
+        let transfer = repeat::transfer(&draft, transfer);
         let result = if transfer == Transfer::Nothing {
             run.run(&draft, &mut interrupt).await
         } else {
@@ -185,6 +187,24 @@ async fn keep(app: &App, page: Option<PageServer>, interrupt: &mut Interrupt) {
         app.note("the page stays until Ctrl-C");
         interrupt.wait().await;
     }
+}
+
+/// Fits a job to a cluster inside this process, and says which flags have no effect there.
+fn prepare_embedded(app: &App, draft: &mut Draft) -> Result<(), Failure> {
+    const REASON: &str = "the cluster inside this process ends with the command";
+    check_embedded(draft)?;
+    draft.details.add(&logs::start_echo(app));
+    if draft.notifies() {
+        app.note(&format!("no notification is sent: {REASON}"));
+    }
+    if repeat::lasting_key(draft).is_some() {
+        let (kind, text) = (
+            "key-not-kept",
+            format!("--key prevents no second run: {REASON}"),
+        );
+        app.note_own(Remark { kind, text });
+    }
+    Ok(())
 }
 
 /// Refuses datasets. A cluster inside this process starts empty, and its data ends with it.
@@ -262,15 +282,22 @@ impl Run<'_> {
                 fetch.run(self.app, self.client, &job).await?;
                 self.tell_place(draft, &fetch.place.display);
             }
-            (Some(_), None) => self.tell_place(draft, &job.output),
+            (Some(place), None) => self.tell_place(draft, &place.display),
             (None, None) => {
                 let name = job.output.trim_start_matches(SCHEME);
                 if shows_rounds(draft) {
                     self.show_rounds(&job)?;
                 } else if !self.app.print.is_json() {
+                    if draft.earlier.is_some()
+                        && !repeat::has_result(self.client, job.job_id).await?
+                    {
+                        return Err(repeat::result_gone(job.job_id));
+                    }
                     super::data::cat(self.app, name).await?;
                 }
-                fetch::remove_fetched(self.app, self.client, name).await;
+                if !repeat::keeps_result(draft) {
+                    fetch::remove_fetched(self.app, self.client, name).await;
+                }
             }
         }
         self.check_inputs(draft, &job).await
@@ -289,9 +316,11 @@ impl Run<'_> {
             let (submitted, fetched) =
                 upload_and_submit(app, client, draft, transfer, true).await?;
             reupload.remove_obsolete(client).await;
+            repeat::note_if_known(app, submitted);
             let time_left = reupload.time_left(self.timeout);
             let following = self.follow(submitted.job, time_left, interrupt);
-            let job = if fetched.is_some() || draft.output.is_none() {
+            // If `submit` has used the key first, its dataset must stay.
+            let job = if submitted.created && (fetched.is_some() || draft.output.is_none()) {
                 fetch::until_fetched(app, client, submitted.job, following).await?
             } else {
                 following.await?
@@ -357,10 +386,11 @@ impl Run<'_> {
 
     /// Returns a failure if the job has no result. Its failed inputs may be the reason.
     async fn check_end(&self, draft: &Draft, job: &JobView) -> Result<(), Failure> {
-        match (self.ended)(job) {
+        let ended = match (self.ended)(job) {
             Err(_) if InputCounts::new(job).failed > 0 => self.check_inputs(draft, job).await,
             ended => ended,
-        }
+        };
+        ended.map_err(|failure| repeat::with_retry_hint(failure, draft, job))
     }
 
     async fn check_inputs(&self, draft: &Draft, job: &JobView) -> Result<(), Failure> {

@@ -88,6 +88,7 @@ impl Reupload {
         )));
 
         let mut draft = self.original.clone();
+        draft.earlier = None;
         match &draft.key {
             // Another command with this key may be using the same names.
             Some(key) => draft.key = Some(key_of_try(key, self.uploads)),
@@ -192,6 +193,11 @@ async fn is_lost(client: &LeaderClient, cause: &FailureCause, uploaded: &[&Locat
 fn has_file(upload: &Location, path: &str) -> bool {
     let is_below = path.starts_with(&upload.display) && Path::new(path).exists();
     is_below || path == upload.display || path == upload.path
+}
+
+/// Returns the keys of all jobs that may take the place of a key's first one.
+pub fn further_keys(key: &str) -> impl Iterator<Item = String> {
+    (2..=UPLOADS_MAX).map(move |number| key_of_try(key, number))
 }
 
 /// Returns the key of the job for a further upload. It depends only on the user's key, so the same

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use vivat_client::{LeaderClient, Submitted, host};
+use vivat_shared::details::KeyedRequest;
 use vivat_shared::input_list;
 use vivat_shared::job::{JobSpec, OutputLocation};
 use vivat_shared::view::JobState;
@@ -11,11 +12,11 @@ use vivat_view::quantity::TimeSpan;
 
 use super::fetch::{Fetch, until_fetched};
 use super::fit::{check_level, fit_to_cluster, note_missing_secrets};
-use super::input_names;
 use super::remarks::note_early;
 use super::reupload::Reupload;
 use super::transfer::{Attendance, Transfer, needs_upload};
 use super::upload::{UploadScope, upload};
+use super::{input_names, repeat};
 use crate::app::App;
 use crate::app::follow::follow;
 use crate::app::progress::Progress;
@@ -45,6 +46,11 @@ pub async fn submit_as(
     waits: bool,
     timeout: Option<TimeSpan>,
 ) -> Result<(), Failure> {
+    repeat::look_up(app, &mut draft).await?;
+    if let Some(record) = draft.earlier.filter(|record| record.is_forgotten) {
+        repeat::tell_forgotten(app, &draft, record)?;
+        return app.lines((!app.print.is_json()).then_some(record.job));
+    }
     note_missing_secrets(app, &draft.secrets.names).await?;
     let client = app.client()?;
     note_early(app, &mut draft);
@@ -62,9 +68,7 @@ pub async fn submit_as(
             upload_and_submit(app, &client, &mut draft, transfer, waits).await?;
         reupload.remove_obsolete(&client).await;
         let id = submitted.job;
-        if !submitted.created {
-            app.note(&format!("{id} was submitted before with this key"));
-        }
+        repeat::note_if_known(app, submitted);
         if !waits {
             return app.show(&submitted, id, &id.to_string());
         }
@@ -93,7 +97,7 @@ pub async fn submit_as(
     app.job_json(&client, &job).await?;
     let ended = vivat_view::failed_inputs::check(&client, &job).await;
     if job.state != JobState::Succeeded {
-        return ended;
+        return ended.map_err(|failure| repeat::with_retry_hint(failure, &draft, &job));
     }
     app.note(&summary(&job));
     if let Some(fetch) = fetched {
@@ -116,6 +120,9 @@ pub async fn upload_and_submit(
     transfer: Transfer,
     waits: bool,
 ) -> Result<(Submitted, Option<Fetch>), Failure> {
+    if let Some(earlier) = draft.earlier {
+        return repeat::resume(app, client, draft, earlier.job, waits).await;
+    }
     check_level(client, draft).await?;
     let needs_upload = transfer == Transfer::Everything;
     let needs_fetch = transfer != Transfer::Nothing;
@@ -198,17 +205,19 @@ async fn send(
     draft: &Draft,
     spec: &JobSpec,
 ) -> Result<Submitted, Failure> {
-    let key = match &draft.key {
-        Some(key) => key.clone(),
-        None => format!("once-{:032x}", rand::random::<u128>()),
-    };
+    let key = draft.key.clone().unwrap_or_else(repeat::once_key);
+    let mut details = draft.details.clone();
+    if repeat::lasting_key(draft).is_some() {
+        let hash = draft.request.hash();
+        details.add(&KeyedRequest { hash });
+    }
     let spec = if input_list::is_needed(spec) {
         &input_names::store(client, uploads, &key, spec).await?
     } else {
         spec
     };
     let mut submitted = client
-        .submit_job_with_details(&key, spec, Some(draft.typed.clone()), &draft.details)
+        .submit_job_with_details(&key, spec, Some(draft.typed.clone()), &details)
         .await?;
     // Only a try whose reply was lost can have used a new key before.
     submitted.created |= draft.key.is_none();

@@ -7,6 +7,7 @@ mod versions;
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
+use std::sync::OnceLock;
 
 use clap::ValueEnum;
 use rustix::fs::FileType;
@@ -20,14 +21,14 @@ use vivat_view::hints::check_success;
 use crate::app::App;
 use crate::args::FlagSources;
 use crate::args::amounts::Reducers;
-use crate::args::job::ProgramArgs;
+use crate::args::job::{ProgramArgs, ResultFormat};
 use crate::args::settings::Param;
 use crate::args::sql::SqlArgs;
 use crate::commands::result::aligned::{self, Style};
 use crate::commands::result::file::{ResultFile, encode_on_all_cores};
+use crate::commands::result::table_file::{Encoding, StoredTable};
 use crate::commands::result::{parts, table_file};
-use crate::commands::run::run_draft;
-use crate::commands::run::submit;
+use crate::commands::run::{repeat, run_draft, submit};
 use crate::draft::piped::{self, Piped};
 use crate::draft::secrets::{NamedSecrets, SecretSource};
 use crate::draft::{Draft, local_output, paths};
@@ -36,14 +37,7 @@ const PARQUET: &str = "parquet";
 
 /// Runs the command.
 pub async fn sql(app: &App, args: &SqlArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let mut session = Session {
-        app,
-        args,
-        given,
-        catalog: tables::catalog(args)?,
-        style: Style::new(app),
-        has_read_stdin: false,
-    };
+    let mut session = Session::new(app, args, given)?;
     let text = match (&args.query, &args.file) {
         (Some(query), _) => query.clone(),
         (None, Some(path)) if path.as_os_str() != piped::TYPED => read_file(path)?,
@@ -67,8 +61,42 @@ pub async fn sql(app: &App, args: &SqlArgs, given: &FlagSources<'_>) -> Result<(
     }
 }
 
+/// Returns the job of the command, for a schedule.
+///
+/// # Errors
+///
+/// Exit 2 unless there is one statement that workers can run alone.
+pub async fn draft(
+    app: &App,
+    mut args: SqlArgs,
+    given: &FlagSources<'_>,
+) -> Result<Draft, Failure> {
+    if args.output_format.is_some() {
+        return Err(
+            Failure::usage("--output-format needs a client, which writes the file")
+                .hint("let workers write a folder: --parts-format csv --parts 1"),
+        );
+    }
+    let text = match (&args.query, &args.file) {
+        (Some(query), _) => query.clone(),
+        (None, Some(path)) => given.masked(read_file(path)?)?,
+        (None, None) => String::new(),
+    };
+    args.detach = true;
+    let mut session = Session::new(app, &args, given)?;
+    session.run(&text).await?;
+    session.scheduled.into_inner().ok_or_else(|| {
+        Failure::usage("there is no query that runs a job").hint("-- sql QUERY, or -- sql -f FILE")
+    })
+}
+
 fn read_file(path: &Path) -> Result<String, Failure> {
     std::fs::read_to_string(path).map_err(|error| Failure::file("read", path, &error))
+}
+
+fn several_statements() -> Failure {
+    Failure::usage("a schedule runs one statement")
+        .hint("give the next one a schedule of its own, with --after")
 }
 
 fn is_printed_to_file() -> bool {
@@ -84,9 +112,31 @@ struct Session<'a> {
     catalog: Catalog,
     style: Style,
     has_read_stdin: bool,
+    /// The job, if it is for a schedule.
+    scheduled: OnceLock<Draft>,
 }
 
-impl Session<'_> {
+impl<'a> Session<'a> {
+    fn new(app: &'a App, args: &'a SqlArgs, given: &'a FlagSources<'a>) -> Result<Self, Failure> {
+        Ok(Self {
+            app,
+            args,
+            given,
+            catalog: tables::catalog(args)?,
+            style: Style::new(app),
+            has_read_stdin: false,
+            scheduled: OnceLock::new(),
+        })
+    }
+
+    /// Submits a job without waiting for it, or keeps it for its schedule.
+    async fn detach(&self, draft: Draft) -> Result<(), Failure> {
+        if self.given.placeholders.is_none() {
+            return submit::submit_as(self.app, draft, false, None).await;
+        }
+        self.scheduled.set(draft).map_err(|_| several_statements())
+    }
+
     /// Returns true if the flags have room for one job only.
     fn has_one_place(&self) -> bool {
         let args = self.args;
@@ -100,6 +150,9 @@ impl Session<'_> {
         let refused = |mistake: SqlError| Failure::query(mistake.to_string());
         let statements = vivat_table::statements(text).map_err(refused)?;
         let results = statements.iter().filter(|it| it.has_result()).count();
+        if results > 1 && self.given.placeholders.is_some() {
+            return Err(several_statements());
+        }
         if results > 1 && (self.has_one_place() || self.args.output_format.is_some()) {
             let flags = "--output, --output-format, --key and --detach";
             return Err(Failure::usage(format!(
@@ -131,7 +184,7 @@ impl Session<'_> {
         Ok(results)
     }
 
-    async fn answer(&mut self, mut query: Query, args: &SqlArgs) -> Result<(), Failure> {
+    async fn answer(&mut self, query: Query, args: &SqlArgs) -> Result<(), Failure> {
         let app = self.app;
         let reads_stdin = query.inputs.iter().any(|input| input == piped::TYPED);
         if reads_stdin && std::mem::replace(&mut self.has_read_stdin, true) {
@@ -139,16 +192,13 @@ impl Session<'_> {
                 "input `-`: standard input has been read already",
             ));
         }
-        // A job needs an input, also if its query names no table.
-        let nothing = query.inputs.is_empty().then(Piped::empty).transpose()?;
-        let paths = nothing.iter().map(|it| it.path().to_string_lossy());
-        query.inputs.extend(paths.map(String::from));
         if table_flags::writes_table(args) {
             return self.write_table(query, args).await;
         }
         let is_kept = args.job.output.is_some() || args.detach;
         let is_named = args.output_format.is_some() || args.parts_format.is_some();
-        let is_shown = !is_kept && !is_named && !app.print.is_json() && io::stdout().is_terminal();
+        let is_printed = !is_kept && !is_named && !app.print.is_json();
+        let is_shown = is_printed && io::stdout().is_terminal();
         let usual = if is_kept || is_shown { PARQUET } else { "csv" };
         let format = args.parts_format.as_deref().unwrap_or(usual);
         if !is_kept
@@ -169,24 +219,33 @@ impl Session<'_> {
         let style = self.style.for_query(query.explains);
         let mut draft = self.draft(query, args, format, has_files)?;
         if args.detach {
-            return submit::submit_as(app, draft, false, None).await;
+            return self.detach(draft).await;
         }
+        repeat::look_up(app, &mut draft).await?;
+        let is_parquet = is_printed && take_earlier_format(app, &mut draft).await?;
         // Printing joins parts of text, compressed or not.
         if !is_kept && format != PARQUET && is_printed_to_file() {
             encode_on_all_cores(app, &mut draft);
         }
         let written = ResultFile::redirect(app, &mut draft, args.output_format)?;
-        let scratch = is_shown.then(|| table_file::job_scratch(app)).transpose()?;
+        let scratch = is_parquet
+            .then(|| table_file::job_scratch(app))
+            .transpose()?;
         let result = scratch.as_ref().map(|it| it.path().join("result"));
         if let Some(result) = &result {
             draft.output = Some(local_output(result.clone())?);
             draft.is_interim = true;
             draft.details.add(&TerminalResult {});
         }
+        let encoding = Encoding::new(&draft.steps);
         run_draft(app, draft, args.job.timeout, &check_success).await?;
         match (written, result) {
             (Some(written), _) => written.write(app).await,
-            (None, Some(result)) => aligned::print(app, &parts::parts(&result)?, style),
+            (None, Some(result)) if is_shown => aligned::print(app, &parts::parts(&result)?, style),
+            (None, Some(result)) => {
+                let parts = parts::parts(&result)?;
+                table_file::print(app, StoredTable { parts, encoding }, ResultFormat::Csv).await
+            }
             (None, None) => Ok(()),
         }
     }
@@ -212,18 +271,23 @@ impl Session<'_> {
         let mut draft = self.draft(query, &args, format, false)?;
         draft.output.take_if(|_| explains);
         if args.detach {
-            return submit::submit_as(self.app, draft, false, None).await;
+            return self.detach(draft).await;
         }
         run_draft(self.app, draft, args.job.timeout, &check_success).await
     }
 
     fn draft(
         &self,
-        query: Query,
+        mut query: Query,
         args: &SqlArgs,
         format: &str,
         has_files: bool,
     ) -> Result<Draft, Failure> {
+        // A job needs an input, also if its query names no table.
+        let nothing = query.inputs.is_empty().then(Piped::empty).transpose()?;
+        let paths = nothing.iter().map(|it| it.path().to_string_lossy());
+        query.inputs.extend(paths.map(String::from));
+
         let mut job = args.job.clone();
         let names = serde_json::json!(query.names).to_string();
         let params = [
@@ -247,14 +311,32 @@ impl Session<'_> {
             inputs: query.inputs,
             more_inputs: Vec::new(),
         };
-        Draft::new(
+        let mut draft = Draft::new(
             what,
             &job,
             self.given,
             &paths::current_dir()?,
             SecretSource::new(self.app),
-        )
+        )?;
+        draft.piped.extend(nothing);
+        draft.request.set_output_format(args.output_format);
+        if args.parts_format.is_none() {
+            // It depends on whether a terminal gets the result.
+            draft.request.ignore_parameter(PARTS_FORMAT);
+        }
+        Ok(draft)
     }
+}
+
+/// Gives a repeated query the format of its job, whose result may have gone to a terminal, a pipe
+/// or a dataset. Returns true if the format is Parquet.
+async fn take_earlier_format(app: &App, draft: &mut Draft) -> Result<bool, Failure> {
+    if let Some(earlier) = draft.earlier.filter(|earlier| !earlier.is_forgotten)
+        && let (_, Some(spec)) = app.client()?.get_submitted_job(earlier.job).await?
+    {
+        draft.steps = spec.steps;
+    }
+    Ok(Encoding::new(&draft.steps).format == ResultFormat::Parquet)
 }
 
 /// Returns the flags that say what `copy` says.
@@ -273,7 +355,10 @@ fn with_target(args: &SqlArgs, target: CopyTarget) -> Result<SqlArgs, Failure> {
     {
         args.parts_format = Some(target.format.to_owned());
     } else if args.detach {
-        return Err(Failure::usage("--detach cannot write one file").hint("copy to 'FOLDER/'"));
+        return Err(
+            Failure::usage("--detach cannot write one file, nor can a schedule")
+                .hint("copy to 'FOLDER/'"),
+        );
     } else {
         args.output_format = ValueEnum::from_str(target.format, false).ok();
     }

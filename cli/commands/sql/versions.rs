@@ -16,7 +16,7 @@ use vivat_view::hints::check_success;
 use super::{Session, table_flags};
 use crate::app::confirm::confirm;
 use crate::args::settings::Param;
-use crate::commands::run::{run_draft, submit};
+use crate::commands::run::run_draft;
 use crate::draft::Draft;
 
 impl Session<'_> {
@@ -25,7 +25,7 @@ impl Session<'_> {
         let (app, timeout) = (self.app, self.args.job.timeout);
         let draft = self.draft_vacuum(&vacuum, self.args.yes)?;
         if self.args.detach {
-            return submit::submit_as(app, draft, false, None).await;
+            return self.detach(draft).await;
         }
 
         let refused = OnceLock::new();
@@ -73,7 +73,7 @@ impl Session<'_> {
         ];
         let draft = self.draft_operation(Operation::Restore, &restore.table, settings)?;
         if self.args.detach {
-            return submit::submit_as(self.app, draft, false, None).await;
+            return self.detach(draft).await;
         }
 
         let ended = |job: &JobView| {

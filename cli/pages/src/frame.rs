@@ -11,7 +11,12 @@ use super::Page;
 use super::address::Address;
 
 /// The sections, with their addresses.
-const SECTIONS: [(&str, &str); 3] = [("/", "Cluster"), ("/jobs", "Jobs"), ("/data", "Data")];
+const SECTIONS: [(&str, &str); 4] = [
+    ("/", "Cluster"),
+    ("/jobs", "Jobs"),
+    ("/schedules", "Schedules"),
+    ("/data", "Data"),
+];
 
 /// Returns a whole document.
 pub fn whole(address: &Address, page: &Page) -> Markup {

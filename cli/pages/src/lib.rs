@@ -28,6 +28,7 @@ mod replay;
 pub mod report;
 mod result;
 mod route;
+mod schedules;
 mod site;
 mod usage;
 mod worker;

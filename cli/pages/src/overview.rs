@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use vivat_client::{ClusterView, NodeView, Usage};
+use vivat_shared::schedule::ScheduleView;
 use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView, WaitReason, WorkerLimit, WorkerState};
 use vivat_view::cluster::{newest_jobs, not_stored, running_first, why_no_leader};
@@ -37,12 +38,13 @@ impl Overview {
             return overview;
         }
         let client = site.client();
-        let (jobs, failed, partial, held_up, datasets, usage) = tokio::join!(
+        let (jobs, failed, partial, held_up, datasets, schedules, usage) = tokio::join!(
             running_first(client, JOBS_MAX),
             newest_jobs(client, &[JobState::Failed], NAMED_MAX),
             client.jobs_with_failed_inputs(NAMED_MAX),
             site.held_up_jobs(),
             site.datasets(),
+            site.schedules(),
             client.usage(None)
         );
         overview.usage = usage.unwrap_or_default();
@@ -66,6 +68,8 @@ impl Overview {
         if let Some(unstored) = &jobs.unstored {
             overview.note("/jobs", not_stored(unstored));
         }
+        // Older masters refuse the request.
+        overview.check_schedules(&schedules.unwrap_or_default());
         overview.check_active_jobs(&jobs.jobs, &held_up);
         for job in failed.jobs.iter().chain(&partial) {
             overview.check_job(job);
@@ -88,6 +92,22 @@ impl Overview {
         if let more @ 1.. = others.count() as u64 {
             let jobs = counted(more, "more job");
             self.note("/jobs?state=running", format!("{jobs} held up"));
+        }
+    }
+
+    fn check_schedules(&mut self, schedules: &[ScheduleView]) {
+        let mut problems = schedules.iter().filter_map(|schedule| {
+            Some((&schedule.name, vivat_view::schedule::problem(schedule)?))
+        });
+        for (name, problem) in problems.by_ref().take(NAMED_MAX as usize) {
+            self.note(
+                &super::schedules::link(name),
+                format!("Schedule {name}: {problem}"),
+            );
+        }
+        if let more @ 1.. = problems.count() as u64 {
+            let schedules = counted(more, "more schedule");
+            self.note("/schedules", format!("{schedules} with a problem"));
         }
     }
 

@@ -7,7 +7,7 @@ use vivat_view::parse::parse_job;
 
 use super::address::Address;
 use super::site::Site;
-use super::{Page, attempt, cluster, data, job, jobs, replay, worker};
+use super::{Page, attempt, cluster, data, job, jobs, replay, schedules, worker};
 
 /// Makes the page of an address.
 ///
@@ -24,6 +24,8 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
         ["workers", name] => worker::page(site, name).await,
         ["jobs", job, "replay"] => replay::page(site, address, parsed(job)?).await,
         ["attempts", attempt] => attempt::page(site, parsed_attempt(attempt)?).await,
+        ["schedules"] => schedules::page(site, address).await,
+        ["schedules", name] => schedules::schedule(site, name).await,
         ["data"] => data::page(site, address).await,
         ["data", name] => data::dataset(site, address, name).await,
         _ => Err(Failure::not_found("there is no such page")),

@@ -16,6 +16,7 @@ use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::job_query::JobQuery;
 use vivat_shared::logs::LogEntry;
+use vivat_shared::schedule::ScheduleView;
 use vivat_shared::view::{JobState, JobView};
 use vivat_view::failure::Failure;
 use vivat_view::health::is_held_up;
@@ -63,6 +64,7 @@ const SEARCHED_JOBS_MAX: u32 = 1_000;
 type SummaryKey = (JobId, bool);
 type Summary = Result<Arc<JobSummary>, Failure>;
 type Jobs = Result<Arc<Vec<JobView>>, Failure>;
+type Schedules = Result<Arc<Vec<ScheduleView>>, Failure>;
 type Datasets = Result<Arc<Vec<DatasetView>>, Failure>;
 
 /// The cached log entries of a job.
@@ -92,6 +94,7 @@ struct Shared {
     applied_index: watch::Sender<u64>,
     nodes: Recent<Arc<Vec<NodeView>>>,
     datasets: Recent<Datasets>,
+    schedules: Recent<Schedules>,
     held_up: Recent<Jobs>,
     summaries: RecentByKey<SummaryKey, Summary>,
     /// By job, and by when it has ended.
@@ -127,6 +130,7 @@ impl Site {
             applied_index: watch::Sender::new(0),
             nodes: Recent::new(),
             datasets: Recent::new(),
+            schedules: Recent::new(),
             held_up: Recent::new(),
             summaries: RecentByKey::new(),
             failed_inputs: RecentByKey::new(),
@@ -199,6 +203,20 @@ impl Site {
             }
         };
         self.0.datasets.get(ask).await
+    }
+
+    /// Returns all schedules. If there are thousands, the answer may be some seconds old.
+    pub async fn schedules(&self) -> Schedules {
+        let ask = async {
+            match self.0.client.schedules().list().await {
+                Ok(schedules) => {
+                    let good_for = shared_for(schedules.len());
+                    (Ok(Arc::new(schedules)), good_for)
+                }
+                Err(error) => (Err(Failure::from(error)), FAILURE_FOR),
+            }
+        };
+        self.0.schedules.get(ask).await
     }
 
     /// Returns the jobs that wait for a store or for stalled attempts, the oldest first. If many

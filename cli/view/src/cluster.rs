@@ -10,9 +10,11 @@ use vivat_client::{
 };
 use vivat_shared::ids::{NodeId, Seat};
 use vivat_shared::job_query::JobQuery;
+use vivat_shared::keys::{KEPT_FOR_MS, KeyUsage};
 use vivat_shared::view::JobState;
 
 use crate::failure::Failure;
+use crate::quantity::counted;
 
 /// How long to wait for the leader's list of unstored jobs.
 const ASKED_FOR_MAX: Duration = Duration::from_secs(1);
@@ -67,6 +69,22 @@ pub fn not_stored(jobs: &UnstoredJobs) -> String {
     format!(
         "{} ended jobs could not be stored yet, {} to {}: {}. They stay in the list for now",
         jobs.count, jobs.oldest, jobs.newest, jobs.problem
+    )
+}
+
+/// Says for how long an owner's keys are kept, now that a bound has dropped older ones.
+pub fn keys_cut_short(usage: &KeyUsage) -> String {
+    const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+    let whose = if usage.owner.is_empty() {
+        String::new()
+    } else {
+        format!(" of {}", usage.owner)
+    };
+    format!(
+        "{}{whose} cover {}, not {}: older ones were dropped, and their lines would run again",
+        counted(usage.keys, "key"),
+        counted(usage.oldest_age_ms / DAY_MS, "day"),
+        KEPT_FOR_MS / DAY_MS
     )
 }
 

@@ -26,6 +26,7 @@ use crate::progress::{Position, Progress, Round, Tasks};
 use crate::quantity::{ByteSize, TimeSpan};
 use crate::reasons::{self, Kills, Replan};
 use crate::remarks::{self, InputRemark};
+use crate::schedule::Origin;
 use crate::stages::{self, Stage};
 use crate::worker_names::{NamedWorker, WorkerNames, in_failure};
 
@@ -49,6 +50,7 @@ pub struct Job<'a> {
     /// Its killed attempts, by reason.
     pub kills: Vec<Kills>,
     counters_dropped: bool,
+    schedule: Option<Origin>,
     /// The Python module reads these two.
     #[serde(skip_serializing_if = "Option::is_none")]
     schemas: Option<Schemas>,
@@ -211,6 +213,7 @@ impl<'a> Job<'a> {
             replans: reasons::replans(view),
             kills: reasons::kills(view),
             counters_dropped: details::dropped_counters(view).is_some(),
+            schedule: Origin::from_job(view),
             schemas: view.details.get(),
             generators: view.details.get(),
             vacuum: view.details.get(),
@@ -236,6 +239,9 @@ impl<'a> Job<'a> {
         lines.extend(job.owner.as_ref().map(|it| ("owner", it.to_string())));
         let shared = job.shared_with.as_ref();
         lines.extend(shared.map(|it| ("shared", format!("with {it}"))));
+        if let Some(Origin { name, due }) = &self.schedule {
+            lines.push(("schedule", format!("{name}, due {due}")));
+        }
         lines.extend(typed(job));
         lines.push(("secrets", self.secrets.join(", ")));
         lines.push(("state", state(job)));

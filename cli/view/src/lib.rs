@@ -31,6 +31,8 @@ pub mod reasons;
 pub mod remarks;
 pub mod restore;
 pub mod result;
+pub mod schedule;
+pub mod slow_joins;
 pub mod stages;
 pub mod suggest;
 pub mod timeline;

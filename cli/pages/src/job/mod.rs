@@ -173,7 +173,7 @@ pub fn body(facts: &Facts, address: Option<&Address>) -> Markup {
     let shown = Job::new(job, &facts.names);
     html! {
         h1 { span.id { (job.job_id) } " " (text(&job.name)) " " (job_state(job)) }
-        (headline(job))
+        (headline(job, facts.is_served))
         (steps::statement(job))
         @if let Some(why) = &facts.explanation { (waiting(why, &facts.names)) }
         @for node in &facts.unhealthy { (health_warning(node)) }
@@ -230,11 +230,14 @@ fn covered(facts: &Facts) -> Markup {
     }
 }
 
-fn headline(job: &JobView) -> Markup {
+fn headline(job: &JobView, is_served: bool) -> Markup {
     html! {
         p.quiet {
             "Submitted " (format::clock(job.submitted_at_ms))
-            @if !job.submission.submitted_by.is_empty() {
+            @if let Some(origin) = vivat_view::schedule::Origin::from_job(job) {
+                @let link = is_served.then(|| crate::schedules::link(&origin.name));
+                " by the schedule " a href=[link] { (text(&origin.name)) } ", due " (origin.due)
+            } @else if !job.submission.submitted_by.is_empty() {
                 " by " (text(&job.submission.submitted_by))
             }
             @if !job.phase.is_empty() && job.current_stage.is_none() { ", phase " (job.phase) }

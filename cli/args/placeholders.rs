@@ -1,0 +1,135 @@
+//! Carries the placeholders of a scheduled job through the code that drafts a typed one.
+//!
+//! `{due:%Y}` is no valid number, name of a dataset or word of SQL. So each placeholder is masked
+//! by a number of nine digits, which is valid in all these places. The finished specification gets
+//! the placeholders back, and the leader fills them for each run.
+
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use vivat_master::calendar::{Due, Zone};
+use vivat_view::failure::Failure;
+
+const NAMES: [&str; 2] = ["due", "previous"];
+
+/// The placeholders of one job.
+pub struct Placeholders {
+    zone: Zone,
+    /// The run with which the job is checked.
+    sample: Due,
+    masked: Mutex<Vec<Masked>>,
+}
+
+struct Masked {
+    placeholder: String,
+    mask: String,
+    sample: String,
+}
+
+impl std::fmt::Debug for Placeholders {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Placeholders").finish_non_exhaustive()
+    }
+}
+
+impl Placeholders {
+    /// Begins without any.
+    pub fn new(zone: Zone, sample: Due) -> Self {
+        Self {
+            zone,
+            sample,
+            masked: Mutex::default(),
+        }
+    }
+
+    /// Masks the placeholders of a text. All other braces stay.
+    ///
+    /// # Errors
+    ///
+    /// Exit 2 if a format is invalid.
+    pub fn mask(&self, text: &str) -> Result<String, Failure> {
+        let mut masked = self.masked.lock();
+        let mut result = text.to_owned();
+        for (start, _) in text.match_indices('{') {
+            let Some((inner, _)) = text[start + 1..].split_once('}') else {
+                break;
+            };
+            if !NAMES.contains(&inner.split(':').next().unwrap_or_default()) {
+                continue;
+            }
+            let placeholder = format!("{{{inner}}}");
+            if let Some(known) = masked.iter().find(|known| known.placeholder == placeholder) {
+                result = result.replace(&placeholder, &known.mask);
+                continue;
+            }
+
+            let sample = self
+                .zone
+                .fill(&placeholder, self.sample)
+                .map_err(|error| Failure::usage(error.to_string()))?;
+            if sample != placeholder {
+                let mask = (100_000_000 + rand::random::<u32>() % 900_000_000).to_string();
+                result = result.replace(&placeholder, &mask);
+                masked.push(Masked {
+                    placeholder,
+                    mask,
+                    sample,
+                });
+            }
+        }
+        Ok(result)
+    }
+
+    /// Returns true if a masked text has a placeholder.
+    pub fn are_in(&self, text: &str) -> bool {
+        self.masked
+            .lock()
+            .iter()
+            .any(|known| text.contains(&known.mask))
+    }
+
+    /// Fills a masked text as the sample run would.
+    pub fn fill(&self, text: &str) -> String {
+        let masked = self.masked.lock();
+        masked.iter().fold(text.to_owned(), |text, known| {
+            text.replace(&known.mask, &known.sample)
+        })
+    }
+
+    /// Returns a masked text as it was typed.
+    pub fn unmask(&self, text: &str) -> String {
+        let masked = self.masked.lock();
+        masked.iter().fold(text.to_owned(), |text, known| {
+            text.replace(&known.mask, &known.placeholder)
+        })
+    }
+
+    /// Unmasks all texts of a value.
+    ///
+    /// # Errors
+    ///
+    /// Exit 2 if a placeholder is in a setting that is not a text.
+    pub fn unmask_all<T: Serialize + DeserializeOwned>(&self, value: &T) -> Result<T, Failure> {
+        let failed = |error| Failure::failed(format!("cannot restore the placeholders: {error}"));
+        let mut value = serde_json::to_value(value).map_err(failed)?;
+        self.unmask_value(&mut value);
+        if self.are_in(&value.to_string()) {
+            return Err(
+                Failure::usage("a placeholder is in a setting that cannot have one").hint(
+                    "{due} and {previous} are for inputs, the output, parameters and the query",
+                ),
+            );
+        }
+        serde_json::from_value(value).map_err(failed)
+    }
+
+    fn unmask_value(&self, value: &mut Value) {
+        match value {
+            Value::String(text) => *text = self.unmask(text),
+            Value::Array(items) => items.iter_mut().for_each(|item| self.unmask_value(item)),
+            Value::Object(fields) => fields.values_mut().for_each(|item| self.unmask_value(item)),
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+    }
+}
