@@ -13,11 +13,18 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Callable, Union
 
-from vivat.command import Changes, Command, cleaning_up, words_of, words_of_parameters
+from vivat.command import (
+    Changes,
+    Command,
+    cleaning_up,
+    warn_of_remarks,
+    words_of,
+    words_of_parameters,
+)
 from vivat.each_file import Files, run_each
 from vivat.errors import Conflict, NotFound, UsageError, VivatError, usage
 from vivat.flow import Flow
-from vivat.job import Job, copy_objects, has_failed_inputs
+from vivat.job import NO_INPUT, Job, copy_objects, has_failed_inputs
 from vivat.pieces import READING
 from vivat.plan import Plan
 from vivat.progress import Progress
@@ -147,8 +154,18 @@ class Cluster:
         flags = words_of({"key": key, **with_access(names, options)})
         words = ["submit", os.fspath(program), *flags, *words_of_parameters(params or {})]
         refuse_copies(names)
-        answer = self._command.json(*words, "--", *names)
-        return Job(self._command, answer["job_id"])
+        return self._submitted(self._command.json(*words, "--", *names))
+
+    def _submitted(self, answer: dict[str, Any]) -> Job:
+        warn_of_remarks(answer)
+        return Job(self._command, answer["job_id"], answer if answer.get("is_forgotten") else None)
+
+    def _earlier(self, options: Mapping[str, Any]) -> dict[str, Any] | None:
+        """Returns a summary of the job that has the `key` and the `fingerprint` of a call."""
+        if not options.get("fingerprint") or self.live_workers() is None:
+            return None
+        words = ("job", "find-key", "--", str(options["key"]), options["fingerprint"])
+        return self._command.json(*words)  # type: ignore[no-any-return]
 
     def sql(self, query: str, /, **tables: Any) -> Result:
         """Runs a query, waits for it and returns its result, whose columns keep their types.
@@ -234,11 +251,22 @@ class Cluster:
         output, named = options.get("output"), only_secrets(options)
         options = merged(_secrets_of(tables), options)
         kept = output if "parts_format" in options else None
+        are_files = all(isinstance(table, (str, os.PathLike)) for table in tables.values())
+        if options.get("key") is None:
+            if not output:
+                # With a key, the command refuses several statements before it runs one.
+                options = {**options, "key": secrets.token_hex(16), "fingerprint": "none"}
+        elif not are_files and "fingerprint" not in options:
+            from vivat.repeating import query_fingerprint
+
+            options = {**options, "fingerprint": query_fingerprint(query, tables, options)}
+            if self._earlier(options):
+                # The command reads no table, so their flows need not run again.
+                tables = dict.fromkeys(tables, NO_INPUT)
 
         def run(places: Mapping[str, str]) -> Any:
             words = [f"--table={name}={place}" for name, place in places.items()]
-            # With a key, the command refuses several statements before it runs one.
-            words += words_of({"key": None if output else secrets.token_hex(16), **options})
+            words += words_of(options)
             with Progress(progress) as changes:
                 return self._command.json("sql", *words, "--", query, changes=changes)
 

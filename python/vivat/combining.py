@@ -32,7 +32,7 @@ LOOKUP_BYTES_MAX = 32 << 20
 _LOOKUP_LINES_MAX = 1024
 # Options that only the jobs get which read the user's inputs, or only the last job.
 _OF_INPUT = (*pieces.READING, "divide", "keep_going", "skip_bad_records", "split_size")
-_OF_OUTPUT = ("overwrite", "reuse", "keep_others", "key", "notify", "output_format")
+_OF_OUTPUT = ("overwrite", "reuse", "keep_others", "key", "fingerprint", "notify", "output_format")
 
 
 @dataclass(frozen=True)

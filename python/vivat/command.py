@@ -102,8 +102,7 @@ class Command:
             reader.join()
         # Only the commands that wait for a job have updates.
         job = _job(b"".join(printed)) if changes is not None else None
-        for remark in (job or {}).get("remarks", ()):
-            warnings.warn(Remark(remark["text"], remark["kind"]), stacklevel=user_depth())
+        warn_of_remarks(job or {})
         warn_of_records(job or {}, user_depth())
         if process.returncode:
             error = _error(process.returncode, said, b"".join(printed))
@@ -162,6 +161,12 @@ def cleaning_up() -> Iterator[None]:
     finally:
         for number in unhandled if current_thread() is main_thread() else ():
             signal.signal(number, signal.SIG_DFL)
+
+
+def warn_of_remarks(job: Mapping[str, Any]) -> None:
+    """Issues a warning for each remark of a job."""
+    for remark in job.get("remarks", ()):
+        warnings.warn(Remark(remark["text"], remark["kind"]), stacklevel=user_depth())
 
 
 def user_depth() -> int:

@@ -41,7 +41,7 @@ def fingerprint(
     settings = {name: _words(value) for name, value in options.items() if value is not None}
     rest = _Stable(out, withheld=withheld)
     rest.dump((sorted(files.items()), sorted(state.items())))
-    rest.dump(([_place(name) for name in inputs], sorted(settings.items()), python))
+    rest.dump(([lasting_name(name) for name in inputs], sorted(settings.items()), python))
     return hashlib.sha256(out.getvalue()).hexdigest()
 
 
@@ -50,6 +50,15 @@ def digest(value: Any) -> str:
     out = io.BytesIO()
     _Stable(out).dump(value)
     return hashlib.sha256(out.getvalue()).hexdigest()
+
+
+def file_digest(path: str) -> str:
+    """Returns the hash of a file's bytes."""
+    hashed = hashlib.sha256()
+    with open(path, "rb") as file:
+        while chunk := file.read(1 << 20):
+            hashed.update(chunk)
+    return hashed.hexdigest()
 
 
 class _Stable(Pickler):
@@ -100,7 +109,10 @@ def _without_notes(state: Any) -> Any:
     return {name: value for name, value in state.items() if name not in _NOTES}
 
 
-def _place(name: str) -> str:
+def lasting_name(name: str) -> str:
+    """Returns the same text for an input in each process. A temporary copy has no such name."""
+    if hasattr(name, "copy"):
+        return file_digest(name)
     return name if "://" in name or name == "-" else os.path.abspath(name)
 
 

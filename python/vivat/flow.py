@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import inspect
 import os
 import re
@@ -23,6 +22,7 @@ from vivat.command import cleaning_up, unknown_keyword
 from vivat.errors import Conflict, NotFound, UsageError, usage
 from vivat.idle_slots import remarking
 from vivat.item_files import with_versions, without_version
+from vivat.job import NO_INPUT
 from vivat.job_file import JobFile, slots_of
 from vivat.outputs import files_by_input
 from vivat.plan import Operation, Plan, Step
@@ -31,7 +31,6 @@ from vivat.result_inputs import refuse_copies
 from vivat.saved import Saved, suffix_of
 from vivat.schemas import has_schema
 from vivat.secret_names import merged, only_secrets
-from vivat.secret_values import own_values
 from vivat.taking import taken
 from vivat.uniting import confirmed, unite
 from vivat.written import Table
@@ -247,8 +246,11 @@ class Flow(Generic[T]):
         if not suffix:
             result._check_name(output)
             return result
-        result = confirmed(result, partial(self._run, sinks.File(suffix, columns), options, output))
-        unite(self._cluster, output, suffix, result.job, given)
+        if not result.job.get("is_forgotten"):
+            again = {**options, "key": given.get("key") and f"confirm-{result.job['job_id']}"}
+            run_again = partial(self._run, sinks.File(suffix, columns), again, output)
+            result = confirmed(result, run_again)
+            unite(self._cluster, output, suffix, result.job, given)
         order = list(self._slices(given)) if given.get("reuse") else []
         saved = Saved(self._cluster, output, suffix, result, order, columns or ())
         saved._check_name(output)
@@ -266,14 +268,24 @@ class Flow(Generic[T]):
         options = merged(self._options, options)
         if options.get("reuse"):
             raise usage("reuse=True needs a file for each input, and this table has others")
-        table = {**table, "overwrite": options.pop("overwrite", False)}
+        # The key belongs to the job that changes the table.
+        keyed = self._keyed((format, columns, table), options, os.fspath(output))
+        options.pop("key", None)
+        table = {**table, **keyed, "overwrite": options.pop("overwrite", False)}
         limits = {name: options.get(name) for name in ("max_running", "outage_wait")}
-        table = {**table, **limits, **only_secrets(options)}
+        table = {
+            **table,
+            **limits,
+            **only_secrets(options),
+            "progress": options.get("progress", True),
+        }
+        if self._cluster._earlier(keyed):
+            return self._cluster.write_sql(f"from '{NO_INPUT}'", output, format, **table)
         with cleaning_up(), ExitStack() as stack:
             folder = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-"))
             flow = replace(self, _options=options)
             rows = self._cluster._saved(flow, f"{folder}/rows", stack, os.fspath(output), columns)
-            table = {**table, "tables": {"saved": rows}, "progress": options.get("progress", True)}
+            table = {**table, "tables": {"saved": rows}}
             if has_schema(rows.job) or self._has_rows(rows):
                 result = self._cluster.write_sql("select * from saved", output, format, **table)
             elif table["append"] or table.get("merge_on"):
@@ -298,18 +310,23 @@ class Flow(Generic[T]):
         The same `key` gives the same job: later, or in another process, `Cluster.job(key=...)`
         finds it. Reusing a key with different functions, inputs or options raises `Conflict`.
         """
-        fingerprint = None if key is None else _fingerprint(self, options)
-        # The cluster would report a known key only after the sides or pieces were made again.
+        from vivat.repeating import flow_fingerprint, if_same
+
+        fingerprint = None if key is None else flow_fingerprint(self, options)
+        keyed: dict[str, Any] = {"key": key, "fingerprint": fingerprint}
+        if earlier := self._cluster._earlier(keyed):
+            return self._cluster._submitted(earlier)
+        # Older masters would report a known key only after the sides or pieces were made again.
         has_earlier_jobs = self._sides or merged(self._options, options).get("divide")
         if key is not None and has_earlier_jobs and (own := self._cluster._own_job(key)):
-            return _if_same(own, key, fingerprint)
+            return if_same(own, key, fingerprint)
         try:
             with ExitStack() as stack:
                 flow = Staging(stack, options).resolved(self)
                 refuse_copies(flow._inputs)
                 new, _ = flow._divided(flow._job(sinks.Everything(), {}), stack)
                 with new.written(keep=True, key=key, fingerprint=fingerprint) as file:
-                    job = self._cluster.submit(file, key=key, **new.flags())
+                    job = self._cluster.submit(file, **keyed, **new.flags())
                 # The job still needs its pieces and sides.
                 stack.pop_all()
                 return job
@@ -318,7 +335,7 @@ class Flow(Generic[T]):
             known = re.search(r"\bjob-\d+\b", error.message.replace(f"`{key}`", ""))
             if error.code != "key-conflict" or known is None:
                 raise
-        return _if_same(self._cluster.job(known[0]), key, fingerprint)
+        return if_same(self._cluster.job(known[0]), key, fingerprint)
 
     def _job(self, sink: sinks.Sink, options: Mapping[str, Any]) -> JobFile:
         plan, options = replace(self._plan, sink=sink), merged(self._options, options)
@@ -353,11 +370,34 @@ class Flow(Generic[T]):
         self, sink: sinks.Sink, options: Mapping[str, Any], output: str | None = None
     ) -> Result:
         """Runs the jobs of the flow's sides and then its own, and waits for them."""
+        keyed = self._keyed(sink, options, output)
+        options = {**options, **keyed}
+        if self._cluster._earlier(keyed):
+            # The command only waits for the key's job and fetches its result, so any job will do.
+            given = merged(self._options, options)
+            kept = ("overwrite", "output_format", "progress", "secret", "timeout")
+            flags = {name: given[name] for name in kept if name in given}
+            result = self._cluster.files(NO_INPUT)._run_job(
+                sinks.Everything(), {**flags, **keyed}, output
+            )
+            self._name_failed_items(result, given)
+            return result
         with cleaning_up(), ExitStack() as stack:
             staging = Staging(stack, options, output)
             result = staging.resolved(self, isinstance(sink, sinks.File))._run_job(sink, {}, output)
         staging.add_to(result)
         return result
+
+    def _keyed(
+        self, action: object, options: Mapping[str, Any], output: str | None
+    ) -> dict[str, Any]:
+        """Returns the options by which a repeated call finds its job, if it has a key."""
+        key = merged(self._options, options).get("key")
+        if key is None:
+            return {}
+        from vivat.repeating import call_fingerprint
+
+        return {"key": key, "fingerprint": call_fingerprint(self, action, options, output)}
 
     def _run_job(
         self, sink: sinks.Sink, options: Mapping[str, Any], output: str | None = None
@@ -373,13 +413,16 @@ class Flow(Generic[T]):
                 flags = {"output": output, **job.flags()} if output else job.flags()
                 result = self._cluster._run(file, [], [], flags, job.variables(), watch)
             counted = result.job.get("generators", {})
+        self._name_failed_items(result, job.options)
+        result.failures[:0] = unread
+        return result
+
+    def _name_failed_items(self, result: Result, options: Mapping[str, Any]) -> None:
         if result.failures and self._plan.source == "items":
-            slices = self._slices(job.options)
+            slices = self._slices(options)
             for failure in result.failures:
                 name = without_version(os.path.basename(failure["input"]))
                 failure["items"] = slices.get(name, [])
-        result.failures[:0] = unread
-        return result
 
     def _divided(
         self, job: JobFile, stack: ExitStack, output: str | None = None
@@ -432,35 +475,6 @@ class Flow(Generic[T]):
     def _shuffled(self, shuffle: shuffles.Shuffle, around: Operation | None = None) -> Flow[Any]:
         plan = replace(self._plan, steps=(*self._plan.steps, Step(shuffle, around=around)))
         return replace(self, _plan=plan, _rank=itemgetter(1))
-
-
-def _if_same(job: Job, key: str | None, fingerprint: str | None) -> Job:
-    """Returns the job that has a key, unless it differs from the one that was submitted now."""
-    # The job's temporary files have a new path each time, so compare fingerprints instead.
-    if job.fingerprint() != fingerprint:
-        raise Conflict(
-            f"key {key!r} belongs to {job.id}, whose functions, inputs or options differ",
-            code="key-conflict",
-            hint=f"choose another key, or take the old job with job({job.id!r})",
-            exit=4,
-        )
-    return job
-
-
-def _fingerprint(flow: Flow[Any], options: Mapping[str, Any]) -> str:
-    from vivat.fingerprint import digest, fingerprint
-
-    if flow._sides:
-        sides = [_fingerprint(side, options) for side in flow._sides]
-        withheld = own_values(merged(flow._options, options))
-        return fingerprint(
-            flow._plan, (), {"sides": sides, "join": digest(flow._join)}, None, withheld
-        )
-    job = flow._job(sinks.Everything(), options)
-    data = [hashlib.sha256(it).hexdigest() for it in job.data.values()]
-    options = {**job.options, "data": data or None}
-    python = options.pop("python", None)
-    return fingerprint(job.plan, job.inputs, options, python, job.withheld)
 
 
 def _called(function: T) -> T:

@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from vivat.command import Command, words_of
-from vivat.errors import Conflict
+from vivat.errors import Conflict, NotFound
 from vivat.progress import Progress
 from vivat.result import Result, Source, format_in, writes_table, written_to
 from vivat.secret_names import to_open
@@ -18,6 +18,9 @@ from vivat.secret_names import to_open
 # The parameter that holds the job's fingerprint, for comparison with later submissions. Workers of
 # every release accept it, because it only sets an environment variable.
 FINGERPRINT = "env.VIVAT_FINGERPRINT"
+# The input of a command that only waits for its key's job. No dataset has this name, so nothing
+# runs if the masters have just dropped the key.
+NO_INPUT = "vivat://job-0"
 
 
 def has_failed_inputs(job: Mapping[str, Any]) -> bool:
@@ -34,15 +37,19 @@ def copy_objects(command: Command, place: str, folder: str, access: Mapping[str,
 class Job:
     """A submitted job."""
 
-    def __init__(self, command: Command, job_id: str):
+    def __init__(self, command: Command, job_id: str, forgotten: dict[str, Any] | None = None):
         self._command = command
         self.id = job_id
+        # What its key tells of a job that has succeeded, and that the masters have forgotten.
+        self._forgotten = forgotten
 
     def __repr__(self) -> str:
         return f"<vivat.Job {self.id}>"
 
     def describe(self) -> dict[str, Any]:
         """Returns the job's full description, as `vivat job show -o json` prints it."""
+        if self._forgotten:
+            return self._forgotten
         return self._command.json("job", "show", self.id)  # type: ignore[no-any-return]
 
     def fingerprint(self) -> str | None:
@@ -61,6 +68,8 @@ class Job:
 
         An interrupt stops the wait, but not the job.
         """
+        if self._forgotten:
+            return self
         limit = words_of({"timeout": timeout and f"{int(timeout * 1000)}ms"})
         with Progress(progress) as changes:
             self._command.json("job", "wait", self.id, *limit, changes=changes)
@@ -68,6 +77,13 @@ class Job:
 
     def result(self, timeout: float | None = None) -> Result:
         """Waits for the job and returns its output."""
+        if self._forgotten:
+            raise NotFound(
+                f"{self.id} has succeeded, but is forgotten, and so is the place of its result",
+                code="result-gone",
+                hint=f"read its output, which is vivat://{self.id} unless you have named one",
+                exit=3,
+            )
         job = self.wait(timeout).describe()
         source = self._source(job["output"], {"secret": job.get("secrets")})
         result = Result(source, writes_table(job, self._format), job)

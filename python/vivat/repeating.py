@@ -1,0 +1,84 @@
+"""Lets a call that is repeated with its `key` end as the first one did.
+
+The command line compares the names of a job's files, and those of functions and data frames are
+temporary. So such a call passes a fingerprint, which the masters compare instead.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any
+
+from vivat import sinks
+from vivat.errors import Conflict
+from vivat.fingerprint import digest, file_digest, fingerprint, lasting_name
+from vivat.flow import Flow
+from vivat.secret_names import merged
+from vivat.secret_values import own_values
+from vivat.written import input_of
+
+if TYPE_CHECKING:
+    from vivat.job import Job
+
+# These change how a call waits, and not its job.
+_OF_WAITING = {"progress": None, "timeout": None}
+
+
+def call_fingerprint(
+    flow: Flow[Any], action: object, options: Mapping[str, Any], output: str | None
+) -> str:
+    """Returns the fingerprint of a call that runs a flow. `action` is what it does with records."""
+    options = {**merged(flow._options, options), **_OF_WAITING}
+    # Only some sinks allow `reuse`.
+    reuses = bool(options.pop("reuse", False))
+    of_flow = flow_fingerprint(replace(flow, _options=options), {})
+    return digest((of_flow, reuses, action, output and lasting_name(output)))
+
+
+def query_fingerprint(query: str, tables: Mapping[str, Any], options: Mapping[str, Any]) -> str:
+    """Returns the fingerprint of a query over these tables."""
+    output = options.get("output")
+    flags = {**options, **_OF_WAITING, "output": output and lasting_name(str(output))}
+    settings = sorted((name, str(value)) for name, value in flags.items() if value is not None)
+    return digest((query, settings, [(name, _of_table(tables[name])) for name in sorted(tables)]))
+
+
+def _of_table(table: Any) -> str:
+    if isinstance(table, Flow):
+        return call_fingerprint(table, None, {}, None)
+    with TemporaryDirectory(prefix="vivat-tables-") as folder:
+        spare = Path(folder, "table.parquet")
+        name = input_of(table, spare)
+        return file_digest(name) if spare.exists() else lasting_name(name)
+
+
+def if_same(job: Job, key: str | None, fingerprint: str | None) -> Job:
+    """Returns the job that has a key, unless it differs from the one that was submitted now."""
+    # The job's temporary files have a new path each time, so compare fingerprints instead.
+    if job.fingerprint() != fingerprint:
+        raise Conflict(
+            f"key {key!r} belongs to {job.id}, whose functions, inputs or options differ",
+            code="key-conflict",
+            hint=f"choose another key, or take the old job with job({job.id!r})",
+            exit=4,
+        )
+    return job
+
+
+def flow_fingerprint(flow: Flow[Any], options: Mapping[str, Any]) -> str:
+    """Returns the fingerprint of a flow's functions, inputs and options."""
+    if flow._sides:
+        sides = [flow_fingerprint(side, options) for side in flow._sides]
+        withheld = own_values(merged(flow._options, options))
+        return fingerprint(
+            flow._plan, (), {"sides": sides, "join": digest(flow._join)}, None, withheld
+        )
+    job = flow._job(sinks.Everything(), options)
+    data = [hashlib.sha256(it).hexdigest() for it in job.data.values()]
+    options = {**job.options, "data": data or None}
+    python = options.pop("python", None)
+    return fingerprint(job.plan, job.inputs, options, python, job.withheld)
