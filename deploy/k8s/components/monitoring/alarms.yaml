@@ -80,6 +80,29 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: "{{ $value }} ended jobs could not be stored in a dataset. They stay in the list of jobs."
+        # The counter shows a failure that a success has followed before the next scrape.
+        - alert: VivatScheduledRunFailed
+          expr: >-
+            max by (cluster, namespace) (vivat_master_schedules_failing{state="failed"}) > 0
+            or sum by (cluster, namespace)
+            (increase(vivat_master_schedule_runs_total{state="failed"}[15m])) > 0
+          labels: {severity: warning}
+          annotations:
+            summary: A run of a schedule in {{ $labels.namespace }} has failed.
+        - alert: VivatScheduledRunRefused
+          expr: >-
+            max by (cluster, namespace) (vivat_master_schedules_failing{state="refused"}) > 0
+            or sum by (cluster, namespace)
+            (increase(vivat_master_schedule_runs_total{state="refused"}[15m])) > 0
+          labels: {severity: warning}
+          annotations:
+            summary: The masters of {{ $labels.namespace }} have refused a run of a schedule.
+        - alert: VivatScheduledRunOverdue
+          expr: max by (cluster, namespace) (vivat_master_schedules_overdue) > 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $value }} schedules have a run that is due, and has not started."
         - alert: VivatCertificateExpires
           expr: vivat_master_certificate_expiry_timestamp_seconds - time() < 3600
           for: 5m
