@@ -264,14 +264,15 @@ def judge(expected: Iterable[Path], answers: str, is_right: Callable[[Any, Path]
     sys.exit(bool(wrong) or not pairs)
 
 
-def compare(answers: str, others: str) -> None:
-    def is_right(ours: Any, path: Path) -> bool:
-        theirs = read(path)
-        return is_identical(ours, theirs) or agree(
-            sorted(rows(ours), key=order), sorted(rows(theirs), key=order), is_same
-        )
+def has_same_rows(ours: Any, path: Path) -> bool:
+    theirs = read(path)
+    return is_identical(ours, theirs) or agree(
+        sorted(rows(ours), key=order), sorted(rows(theirs), key=order), is_same
+    )
 
-    judge(Path(answers).glob("*.parquet"), others, is_right)
+
+def compare(answers: str, others: str) -> None:
+    judge(Path(answers).glob("*.parquet"), others, has_same_rows)
 
 
 def official(queries: str, answers: str) -> None:
