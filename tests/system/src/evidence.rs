@@ -57,6 +57,7 @@ vivat_testkit::facts! {
     TaskRanAgain,
     ReducesReset,
     JobSucceeded,
+    DueTimeRan,
 }
 
 impl FromStr for Fact {

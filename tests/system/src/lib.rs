@@ -22,6 +22,7 @@ mod network;
 mod observer;
 mod partial;
 mod random_keys;
+mod schedules;
 mod staged;
 mod town;
 mod world;

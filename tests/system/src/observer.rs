@@ -9,8 +9,8 @@ use vivat_shared::view::{JobState, JobView, WorkerState};
 use vivat_testkit::linearize::{self, JobQueue};
 
 use crate::evidence::Fact;
-use crate::jobs;
 use crate::town::Town;
+use crate::{jobs, schedules};
 
 /// What was observed so far.
 pub struct Observer {
@@ -111,6 +111,7 @@ impl Observer {
             let index = state.applied_index();
             let news = self.looked.insert(seat, index) != Some(index);
             let wrong = if news {
+                schedules::check(state, &self.town);
                 vivat_core::invariants::check(state)
             } else {
                 Vec::new()

@@ -48,6 +48,8 @@ struct Record {
     cut: BTreeSet<(String, String)>,
     jobs: BTreeMap<u64, Submitted>,
     clocks_ms: BTreeMap<u32, i64>,
+    /// A seat and the error of its clock. If it is set, it replaces `clocks_ms`.
+    only_wrong_clock: Option<(u32, i64)>,
     waiting_clients: usize,
 }
 
@@ -72,6 +74,7 @@ impl Town {
             cut: BTreeSet::new(),
             jobs: BTreeMap::new(),
             clocks_ms: BTreeMap::new(),
+            only_wrong_clock: None,
             waiting_clients: 0,
         };
         Self {
@@ -211,10 +214,27 @@ impl Town {
 
     /// Returns what a master's wall clock shows.
     pub fn wall_clock_ms(&self, seat: u32) -> u64 {
+        let true_ms = self.true_time_ms();
         let record = self.record();
-        let elapsed = u64::try_from(record.now.as_millis()).unwrap_or(u64::MAX);
-        let shifted = record.clocks_ms.get(&seat).copied().unwrap_or(0);
-        (EPOCH_MS + elapsed).saturating_add_signed(shifted)
+        let shifted = match record.only_wrong_clock {
+            Some((wrong, by_ms)) if wrong == seat => by_ms,
+            Some(_) => 0,
+            None => record.clocks_ms.get(&seat).copied().unwrap_or(0),
+        };
+        true_ms.saturating_add_signed(shifted)
+    }
+
+    /// Returns what a right wall clock shows.
+    pub fn true_time_ms(&self) -> u64 {
+        EPOCH_MS + u64::try_from(self.now().as_millis()).unwrap_or(0)
+    }
+
+    /// Makes one master's clock wrong, and all others right. [`Self::jump`] has no more effect.
+    pub fn set_only_wrong_clock(&self, seat: u32, by_ms: i64) {
+        self.record().only_wrong_clock = Some((seat, by_ms));
+        self.tell(format_args!(
+            "only the clock of m{seat} is off, by {by_ms} ms"
+        ));
     }
 
     /// Changes a master's wall clock.

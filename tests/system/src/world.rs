@@ -19,7 +19,7 @@ use crate::links::LATENCY_MS;
 use crate::observer::Observer;
 use crate::partial::{self, PartialFaults};
 use crate::town::{Phase, Town};
-use crate::{Run, Violation};
+use crate::{Run, Violation, schedules};
 
 /// How far the clocks of all hosts advance in one step.
 const TICK: Duration = Duration::from_millis(5);
@@ -122,6 +122,12 @@ impl World<'_> {
             sim.client(client::name(number), client.run());
         }
         let faults = Faults::new(dice.split(), town.clone(), disks, workers, clients);
+        if schedules::are_in(seed) {
+            sim.client(
+                schedules::HOST,
+                schedules::run(Dice::new(seed), town.clone()),
+            );
+        }
         Self {
             sim,
             observer: Observer::new(town.clone()),
