@@ -13,6 +13,7 @@
 //! - `delta/` reads and writes the logs of Delta tables.
 //! - `types/` unites the types of files, and converts values without changing them.
 //! - `plan/` has DataFusion plan a query, or what `group-by`, `join` and `sort` ask.
+//! - `choices/` chooses among equal plans, by estimates of their rows.
 //! - `tuning.rs` decides how finely a query is divided, and how it joins.
 //! - `lineage.rs` follows the columns of such a plan to their sources.
 //! - `removal/` finds the files that `delete`, `optimize` and `--replace-where` rewrite.
@@ -23,6 +24,7 @@
 //! - `stored.rs` encodes what these hand to one another.
 //! - `sink/` encodes the result.
 
+mod choices;
 mod delta;
 mod dialect;
 mod differences;

@@ -8,7 +8,7 @@
 //! | [`prepare`] | the logical plan, before its types are coerced | |
 //! | [`add_analyzer_rules`], [`add_watches`] | the logical plan, in DataFusion's analyzer | |
 //! | [`optimizer_rules`] | the logical plan, in DataFusion's optimizer | |
-//! | [`physical_plan`], [`physical_rules`] | the optimized plan, and the physical one | |
+//! | [`physical_plan`], [`choose`], [`physical_rules`] | the optimized plan and its operators | |
 //!
 //! The comment on a pass says what it corrects, and names the file of `tests/slt` (or of `tests`)
 //! that has its cases. It names another pass only if the order of the two matters. Before all of
@@ -34,10 +34,12 @@ use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Location;
 use futures_util::FutureExt;
 
+use super::growth::{fences, formulas, pins};
 use super::rules::{
-    correlated_in, distinct_keys, extremes, grouping_sets, inherited_order, integers, join_keys,
-    joins, lateral, logarithms, lookups, mixed_orders, moving_frames, multisets, nan, operands,
-    result_names, running, sort_columns, times, zeros,
+    correlated_in, distinct_keys, durations, extremes, grouping_sets, guards, inherited_order,
+    integers, join_keys, joins, lateral, logarithms, lookups, lost_orders, mixed_orders,
+    moving_frames, multisets, nan, nested_order, operands, random_keys, result_names, running,
+    sort_columns, times, zeros,
 };
 use super::syntax::names::Spellings;
 use super::syntax::rewrite::volatile::VolatileTables;
@@ -45,7 +47,11 @@ use super::syntax::rewrite::{self, precedence, scopes};
 use super::syntax::{Parsed, Refusal, TableName, tables};
 use super::text_values::TextValues;
 use super::{coercion, walk};
+use crate::choices::{
+    Chooser, distinct_pairs, join_order, or_union, range_join, rollup_once, shared_with,
+};
 use crate::differences::{DisguiseWatches, RestoreWatches, Suspects, watching_rule};
+use crate::functions::PIN;
 use crate::functions::replacements::PlainDollars;
 use crate::tuning::Tuning;
 
@@ -114,6 +120,31 @@ impl<'s> ScriptPasses<'s> {
         tree: ast::Statement,
         state: &mut SessionState,
     ) -> Result<LogicalPlan> {
+        // Notes the types within high expressions. `test_growth.py`
+        let mut marked = tree.clone();
+        if pins::mark(&mut marked) {
+            // Pins change the names that DataFusion derives, like `t.a + t.b`. So they are given up
+            // if the result shows such a name, or if an error may come from one.
+            match self.plan_without_pins(marked, state).await {
+                Ok(plan) => {
+                    let names = self.spellings.of_result(&tree, plan.schema().fields());
+                    if !names.iter().any(|name| name.contains(PIN)) {
+                        return Ok(plan);
+                    }
+                }
+                Err(error) if pins::is_unrelated(&error) => return Err(error),
+                Err(_) => {}
+            }
+        }
+        self.plan_without_pins(tree, state).await
+    }
+
+    /// Does the same, but adds no pins.
+    pub(crate) async fn plan_without_pins(
+        &self,
+        tree: ast::Statement,
+        state: &mut SessionState,
+    ) -> Result<LogicalPlan> {
         // Lets each use of a column like `$5` choose between text and value. `text_values.rs`
         let statement = Statement::Statement(Box::new(tree));
         self.text_values.plan(state, statement).await
@@ -161,6 +192,11 @@ pub(crate) fn prepare(plan: LogicalPlan) -> Result<LogicalPlan> {
 pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     // The rewrites of single expressions share one traversal, before DataFusion coerces types.
 
+    // Corrects the days between dates, and the minutes of a duration. It precedes
+    // `CheckedArithmetic`, whose call hides those days from estimates. `test_answers.py`
+    session.register_function_rewrite(Arc::new(durations::Durations))?;
+    // Orders structs and lists in windows and aggregates. `test_answers.py`
+    session.register_function_rewrite(Arc::new(nested_order::NestedOrder))?;
     // Makes an overflow of `+`, `-` or `*` an error. `stages.rs`
     session.register_function_rewrite(Arc::new(integers::CheckedArithmetic))?;
     // Makes `log(1000)` exactly 3. `corrections.slt`
@@ -184,6 +220,11 @@ pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     session.add_analyzer_rule(Arc::new(lookups::AggregateLookups));
     // Lets `except all` and `intersect all` count equal rows. `corrections.slt`
     session.add_analyzer_rule(Arc::new(multisets::CountCopies));
+    // Gives structs and lists one order. It precedes `InheritOrder`, which copies sort keys.
+    // `test_answers.py`
+    session.add_analyzer_rule(Arc::new(nested_order::NestedOrder));
+    // Computes a key like `random()` once. It precedes `InheritOrder`, too. `test_answers.py`
+    session.add_analyzer_rule(Arc::new(random_keys::RandomKeys));
     // Makes 0 and -0 one value in sorts. `random.rs`
     session.add_analyzer_rule(Arc::new(zeros::OneZero));
     // Hands the order of a subquery to calls like `first`. It follows `AggregateLookups`, which
@@ -222,7 +263,8 @@ pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         if moves_filters {
             rules.push(Arc::new(RestoreWatches));
         }
-        rules.push(rule);
+        // Keeps two more rules from looking through fences. `test_growth.py`
+        rules.push(fences::guard(rule));
         if is_simplifier {
             rules.push(Arc::new(DisguiseWatches));
         }
@@ -235,7 +277,19 @@ pub(crate) async fn physical_plan(
     plan: &LogicalPlan,
     state: &SessionState,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    let optimized = state.optimize(&prepare(plan.clone())?)?;
+    let chooser = Chooser::from_state(state);
+
+    // Computes a `with` or a view once. It precedes all passes that would make its copies differ.
+    // `test_shared_with.py`
+    let prepared = prepare(plan.clone())?;
+    let shared = shared_with::share_tables(prepared, &chooser, &|part| optimize(part, state))?;
+
+    // Drops the columns and rows of such a table that no reader wants. `test_shared_with.py`
+    let optimized = shared_with::narrow_tables(optimize(shared, state)?, state)?;
+
+    // Keeps `n > 0 and total / n > 1` from failing. `test_answers.py`
+    let optimized = guards::guard_divisions(optimized, state)?;
+    let optimized = choose(optimized, &chooser)?;
 
     // Computes the keys of a join below it, so that all workers make the same plan. It follows the
     // optimizer, which finds those keys. `corrections.slt`
@@ -244,9 +298,47 @@ pub(crate) async fn physical_plan(
     let planner = state.query_planner();
     let physical = planner.create_physical_plan(&optimized, state).await?;
 
+    // Gives joins by inequalities an index. It follows the physical optimizer, which knows only
+    // DataFusion's joins. `test_ranges.py`
+    let physical = range_join::replace_nested_loops(physical, &chooser)?;
+
+    // Groups rows once for all sets of a `rollup` or `cube`. `test_groups.py`
+    let physical = rollup_once::group_once(physical, &chooser)?;
+
     // Computes ranks and running sums a column at a time, for speed. It follows the physical
     // optimizer, which knows only DataFusion's window operators. `shortcuts.rs`
     running::replace_windows(physical, &optimized)
+}
+
+/// Runs DataFusion's analyzer and optimizer over a prepared plan.
+fn optimize(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
+    // Makes one call of each expression that is too high for DataFusion. It follows `coerce`,
+    // which must see all of an expression. `test_growth.py`
+    let bounded = formulas::add(plan, state)?;
+
+    // Keeps filters from growing with each projection that they pass. `test_growth.py`
+    state.optimize(&fences::add(bounded)?)
+}
+
+/// Applies the rules that choose by estimates. They follow the optimizer, which has moved filters
+/// to their tables and found the keys of joins.
+fn choose(plan: LogicalPlan, chooser: &Chooser) -> Result<LogicalPlan> {
+    chooser.add_common_tables(&plan)?;
+    shared_with::note_tables(&plan, chooser)?;
+
+    // Orders inner joins. It precedes the rules that replace a join. `test_joins.py`
+    let chosen = join_order::order_joins(plan, chooser)?;
+
+    // Makes hash joins of a join on an `or` of equalities. `test_joins.py`
+    let chosen = or_union::split_joins(chosen, chooser)?;
+
+    // Broadcasts the smaller side of a join that still has no keys. `test_ranges.py`
+    let chosen = range_join::broadcast_smaller_side(chosen, chooser)?;
+
+    // Counts the distinct values of many groups without a hash set for each. `test_groups.py`
+    let chosen = distinct_pairs::count_pairs(chosen, chooser)?;
+
+    Ok(chosen)
 }
 
 /// Returns DataFusion's rules for physical plans, with ours among them.
@@ -262,5 +354,10 @@ pub(crate) fn physical_rules(tuning: Tuning) -> Vec<Arc<dyn PhysicalOptimizerRul
         .position(|rule| rule.name() == selection.name())
         .map_or(0, |position| position + 1);
     rules.insert(position, Arc::new(joins::HashInstead(tuning)));
+
+    // Sorts a union again whose order DataFusion has lost. `test_answers.py`
+    rules.push(Arc::new(lost_orders::RestoreOrders));
+    // Computes the subqueries of a materialized table before its readers. `test_shared_with.py`
+    rules.push(Arc::new(shared_with::SubqueriesInTurn));
     rules
 }

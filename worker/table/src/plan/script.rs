@@ -15,6 +15,7 @@ use vivat_engine::{EngineError, StageSetting, Target};
 use vivat_shared::reading::Reading;
 use vivat_shared::table_output::Operation;
 
+use crate::choices::{Chooser, Samples, Switches};
 use crate::dialect::passes::{self, ScriptPasses};
 use crate::dialect::syntax::names::{Spellings, names_files};
 use crate::dialect::syntax::{self, Parsed, SqlError};
@@ -41,6 +42,9 @@ pub(crate) struct PlanInputs {
     pub(crate) rewritten: Option<RewrittenTable>,
     /// A batch for each subquery in the condition of `delete` or `optimize`.
     pub(crate) subqueries: Vec<Vec<u8>>,
+    pub(crate) switches: Switches,
+    /// What the rules of the plan attempt have measured.
+    pub(crate) samples: Samples,
 }
 
 /// What a step asks.
@@ -209,6 +213,8 @@ impl Script {
     /// `target` has the columns of the table [`syntax::TARGET`].
     async fn plan(&self, plan_inputs: &PlanInputs, target: Option<&Schema>) -> Result<Logical> {
         let session = session(plan_inputs.tuning)?;
+        let chooser = Chooser::new(plan_inputs.switches, plan_inputs.samples.clone());
+        chooser.install(&session);
         if let Some(asked) = &self.question {
             let tables = self.tables(plan_inputs, Extra::Positions)?;
             let (plan, layout) = asked.plan(&tables, plan_inputs.tuning.is_one_task())?;
@@ -234,7 +240,12 @@ impl Script {
             let tree = script_passes.resolve_names(parsed, &state)?;
             let described = described_query(&tree);
             let planned = described.unwrap_or(&tree).clone();
-            let mut plan = script_passes.plan(planned, &mut state).await?;
+            // The checks on what chooses rows for removal must see the expressions as typed.
+            let mut plan = if target.is_some() || self.merges() {
+                script_passes.plan_without_pins(planned, &mut state).await?
+            } else {
+                script_passes.plan(planned, &mut state).await?
+            };
             if described.is_some() {
                 plan = description(&plan)?;
             }

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use datafusion::arrow::array::{AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::stats::Precision;
 use datafusion::common::{Column, ColumnStatistics, DFSchema, Result, ScalarValue, Statistics};
 use datafusion::datasource::listing::{FileRange, PartitionedFile};
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, FileSource};
@@ -27,8 +28,12 @@ use super::{
     Extra, PlannedTable, ROW, Settings, TableKind, csv, delta, folders, json, lines, no_table,
     text, whole,
 };
+use crate::choices::Chooser;
 use crate::delta::read::Bounds;
 use crate::types::ipc;
+
+/// A sample has rows from so many files, or splits of a text.
+const SAMPLE_PLACES_MAX: usize = 4;
 
 /// Returns how many tasks scan this many bytes.
 type ScanTasks = Arc<dyn Fn(u64) -> u64 + Send + Sync>;
@@ -80,6 +85,42 @@ impl Table {
             .with_file_group(FileGroup::new(entries))
             .with_projection_indices(self.indices(columns))?;
         Ok(Scan::new(&scan.build()).for_task(0..1, access, false))
+    }
+
+    /// Returns scans of at most `rows` rows in all, from places that are spread over the table.
+    pub(crate) fn sample_scans(
+        &self,
+        columns: &[usize],
+        rows: usize,
+        access: &Access,
+    ) -> Result<Vec<Arc<dyn ExecutionPlan>>> {
+        let mut places = Vec::new();
+        for (number, planned) in self.planned.files.iter().enumerate() {
+            if self.has_stated_types() {
+                places.push((number, 0..planned.file.bytes));
+            } else {
+                // Without a guess, finding the first record of a later split may take long.
+                let splits = if self.planned.may_guess {
+                    usize::MAX
+                } else {
+                    1
+                };
+                places.extend(planned.splits().take(splits).map(|range| (number, range)));
+            }
+        }
+
+        let count = places.len().min(SAMPLE_PLACES_MAX);
+        let mut scans = Vec::new();
+        for place in 0..count {
+            let (number, range) = places[place * places.len() / count].clone();
+            let scan = self
+                .scan_builder()
+                .with_file_group(FileGroup::new(vec![self.entry(number, range)?]))
+                .with_limit(Some(rows / count))
+                .with_projection_indices(self.indices(Some(columns)))?;
+            scans.push(Scan::new(&scan.build()).for_task(0..1, access, false));
+        }
+        Ok(scans)
     }
 
     pub(crate) fn new(
@@ -148,6 +189,15 @@ impl Table {
 
     pub(crate) fn columns(&self) -> &Fields {
         self.shown.fields()
+    }
+
+    pub(crate) fn estimated_rows(&self) -> Option<usize> {
+        self.statistics.num_rows.get_value().copied()
+    }
+
+    pub(crate) fn column_statistics(&self, name: &str) -> Option<&ColumnStatistics> {
+        let index = self.schema.table_schema().index_of(name).ok()?;
+        self.statistics.column_statistics.get(index)
     }
 
     /// Returns the partition columns, with a row for each file.
@@ -318,6 +368,20 @@ impl Table {
         statistics
     }
 
+    /// Adds the distinct values that samples have shown for the columns of a text.
+    ///
+    /// DataFusion takes a key without bounds for unique. A million rows joined with ten would
+    /// then seem to be ten, and become the hash table of the next join.
+    fn with_sampled_counts(&self, mut statistics: Statistics, chooser: &Chooser) -> Statistics {
+        let fields = self.schema.table_schema().fields();
+        for (field, column) in fields.iter().zip(&mut statistics.column_statistics) {
+            if let Some(count) = chooser.sampled_distinct(self, field.name()) {
+                column.distinct_count = Precision::Inexact(count);
+            }
+        }
+        statistics
+    }
+
     /// Gives each task neighbouring splits of about the same size in all.
     fn groups(&self, wanted: &[bool]) -> Result<Vec<FileGroup>> {
         let files = self
@@ -419,10 +483,14 @@ impl TableProvider for Table {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let wanted = self.wanted(session, filters)?;
+        let mut statistics = self.statistics_of(&wanted);
+        if !self.has_stated_types() {
+            statistics = self.with_sampled_counts(statistics, &Chooser::from_state(session));
+        }
         let scan = self
             .scan_builder()
             .with_file_groups(self.groups(&wanted)?)
-            .with_statistics(self.statistics_of(&wanted))
+            .with_statistics(statistics)
             .with_limit(limit)
             .with_projection_indices(self.indices(projection))?;
         Ok(DataSourceExec::from_data_source(scan.build()))

@@ -40,7 +40,11 @@ impl Stages {
                 &plan_inputs.target.definition,
                 &plan_inputs.target.source,
             ))?,
-            whole_plan: hash(&(&tables, plan_inputs.tuning.shape()))?,
+            whole_plan: hash(&(
+                &tables,
+                plan_inputs.tuning.shape(),
+                &self.chooser.explained(),
+            ))?,
             rewritten: hash(&plan_inputs.rewritten)?,
             tables,
         };

@@ -36,11 +36,14 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use self::buckets::Bucketing;
 use self::cut::Cutter;
+pub(crate) use self::leaf::resumed;
 pub(crate) use self::local::Local;
 use self::merge::MergeStages;
 pub(crate) use self::merge::{MergeTask, Phase};
 use self::node::{Node, Role};
+pub(crate) use self::outline::JoinOutline;
 use self::ranges::Ranging;
+use crate::choices::Chooser;
 use crate::dialect::plans::has_expression;
 use crate::differences::Suspects;
 use crate::merge::Merge;
@@ -176,6 +179,8 @@ pub(crate) struct Stages {
     /// The query calls a function like `random`, or depends on the order in which rows arrive.
     is_volatile: bool,
     pub(crate) suspects: Suspects,
+    /// Has the switches of the rules, and the last lines of `explain`.
+    chooser: Chooser,
 }
 
 impl Stages {
@@ -251,6 +256,7 @@ impl Stages {
             input_bytes: 0,
             has_samples: false,
             is_volatile: false,
+            chooser: Chooser::default(),
             suspects: script.suspects(),
         }
     }
@@ -329,6 +335,7 @@ impl Stages {
             input_bytes: plan_inputs.tables.iter().map(|table| table.bytes()).sum(),
             has_samples: plan_inputs.tables.iter().any(|table| !table.is_complete),
             is_volatile,
+            chooser: Chooser::from_state(&logical.state).finished(),
             suspects: script.suspects(),
         })
     }
@@ -393,8 +400,9 @@ impl Stages {
     fn explained(&self) -> String {
         if !self.can_be_shared() {
             return format!(
-                "{ONE_TASK}\n{}",
-                displayable(self.whole.as_ref()).indent(false)
+                "{ONE_TASK}\n{}{}",
+                displayable(self.whole.as_ref()).indent(false),
+                self.chooser.explained()
             );
         }
         let mut text = String::new();
@@ -409,7 +417,7 @@ impl Stages {
             let _infallible = writeln!(text, "Stage {number}: {tasks}{division}");
             stage.root.explain(1, &mut text);
         }
-        text
+        text + &self.chooser.explained()
     }
 }
 

@@ -1,5 +1,6 @@
 //! Seeded random queries give the rows that DuckDB gives, in one task, and with tiny splits for
-//! few slots or many. The watches that make remarks change none of their answers.
+//! few slots or many. The watches that make remarks change none of their answers, and neither do
+//! the rules that choose among plans.
 
 use std::sync::LazyLock;
 
@@ -8,6 +9,7 @@ use vivat_testkit::seeds::of_simulation;
 
 use super::witness::{Answer, DuckDb};
 use super::{Files, ONE_TASK};
+use crate::choices::Rule;
 
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
 const SEEDS: u64 = 3;
@@ -126,6 +128,51 @@ fn random_queries_give_the_rows_that_duckdb_gives() {
         divided * 2 > all && with_rows * 2 > all,
         "{divided} divided, {with_rows} with rows, of {all}"
     );
+}
+
+#[test]
+fn random_queries_give_those_rows_with_each_rule_on_and_off() {
+    let mut files = Files::new(&[]);
+    let Some(mut duckdb) = DuckDb::start(files.dir.path()) else {
+        return;
+    };
+
+    let (mut wrong, mut unreached) = (Vec::new(), Rule::ALL.to_vec());
+    for seed in of_simulation(SEEDS) {
+        let mut dice = Dice::new(seed);
+        write_tables(&mut dice, &mut duckdb);
+        for rule in Rule::ALL {
+            let depth = dice.between(0, 1);
+            let query = draw(&mut dice, &rule.to_string(), depth);
+            let expected = duckdb.run(&query);
+            let alone = format!("all=off,{rule}=always");
+            files.slots = *dice.pick(&[3, 64]).unwrap();
+            for (rules, split_bytes) in [
+                ("all=off", ONE_TASK),
+                (&alone, ONE_TASK),
+                ("all=always", 2_000),
+            ] {
+                let found = files.rows(split_bytes, &with_rules(&query, rules));
+                if found != expected {
+                    let difference = first_difference(&found, &expected);
+                    wrong.push(format!("seed {seed}, {rules}: {difference}\n  {query}"));
+                    break;
+                }
+            }
+
+            if unreached.contains(&rule) {
+                let plan =
+                    files.answer(ONE_TASK, &format!("explain {}", with_rules(&query, &alone)));
+                unreached.retain(|other| !plan.contains(&format!("{other}: ")));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert_eq!(unreached, [], "no query has used these rules");
+}
+
+fn with_rules(query: &str, rules: &str) -> String {
+    query.replacen(' ', &format!(" /* rules: {rules} */ "), 1)
 }
 
 #[test]
