@@ -8,11 +8,12 @@ use tokio::task::JoinHandle;
 use vivat_client::{ClientError, JobChange, LeaderClient};
 use vivat_shared::ids::JobId;
 use vivat_shared::view::JobView;
+use vivat_view::details::Remark;
 use vivat_view::failure::Failure;
 use vivat_view::health::{STORE_LINE, tells_of_delay};
 use vivat_view::progress::Change;
 use vivat_view::quantity::TimeSpan;
-use vivat_view::worker_names;
+use vivat_view::{slow_joins, worker_names};
 
 use super::progress::Progress;
 use crate::app::App;
@@ -29,6 +30,8 @@ const DELAY_PAUSE_MIN: Duration = Duration::from_secs(5);
 const DELAY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of lines that are printed of one answer. `vivat job why` has all.
 const DELAY_LINES_MAX: usize = 3;
+/// The pause before each question about the slow joins of a query.
+const REMARK_PAUSE: Duration = Duration::from_secs(3);
 
 /// How long a client waits for a leader once it knows that its job exists, in seconds. Masters
 /// restart within that time, and the job goes on meanwhile.
@@ -62,6 +65,7 @@ pub async fn follow(
 ) -> Result<Ended, Failure> {
     let mut changes = Changes::start(client.clone(), job);
     let mut delays = Delays::start(client.clone(), job);
+    let mut remarks = Remarks::start(client.clone(), job);
     let leadership = client.leadership();
     // Without a timeout, the deadline is in effect never reached.
     let limit = timeout.map_or(Duration::MAX, |it| it.0);
@@ -78,6 +82,7 @@ pub async fn follow(
                 }
                 progress.change(&change);
                 delays.is_wanted.send_replace(progress.wants_delays());
+                remarks.is_wanted.send_replace(progress.wants_remarks());
                 if change.job.state.is_final() {
                     drop(progress);
                     app.note_remarks(&change.job);
@@ -87,6 +92,7 @@ pub async fn follow(
             () = interrupt.wait() => return Ok(Ended::Interrupted),
             () = &mut deadline => return Ok(Ended::TimedOut),
             Some(lines) = delays.queue.recv() => progress.delays(job, &lines),
+            Some(remark) = remarks.queue.recv() => progress.remark(app, remark),
             _ = ticks.tick() => {
                 let view = leadership.borrow().clone();
                 progress.tick(job, &view);
@@ -137,6 +143,46 @@ impl Changes {
 }
 
 impl Drop for Changes {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// Asks for the remarks that cannot wait for the job's end. They need the statuses of its running
+/// tasks, which a watch lacks.
+struct Remarks {
+    is_wanted: watch::Sender<bool>,
+    queue: mpsc::Receiver<Remark>,
+    task: JoinHandle<()>,
+}
+
+impl Remarks {
+    fn start(client: LeaderClient, job: JobId) -> Self {
+        let (is_wanted, mut wanted) = watch::channel(false);
+        let (sender, queue) = mpsc::channel(1);
+        let task = tokio::spawn(async move {
+            while wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
+                tokio::time::sleep(REMARK_PAUSE).await;
+                // An error is left to the watch of the job, which meets it too.
+                let Ok(view) = client.get_job(job).await else {
+                    continue;
+                };
+                for remark in slow_joins::remarks(&view) {
+                    if sender.send(remark).await.is_err() {
+                        return;
+                    }
+                }
+            }
+        });
+        Self {
+            is_wanted,
+            queue,
+            task,
+        }
+    }
+}
+
+impl Drop for Remarks {
     fn drop(&mut self) {
         self.task.abort();
     }

@@ -145,9 +145,9 @@ impl App {
         }
     }
 
-    /// Prints a remark before its job is submitted, and not again at the job's end.
+    /// Prints a remark before its job has ended, and never again.
     pub fn note_early(&self, remark: Remark) {
-        if !self.quiet && !self.print.is_json() {
+        if !self.quiet && !self.print.is_json() && !self.early_remarks.lock().contains(&remark) {
             note(&remark.text);
             self.early_remarks.lock().push(remark);
         }

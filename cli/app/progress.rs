@@ -14,6 +14,7 @@ use vivat_shared::attempt::counters::{self, MAP_INPUT_BYTES};
 use vivat_shared::ids::JobId;
 use vivat_shared::shown::shown;
 use vivat_shared::view::JobView;
+use vivat_view::details::Remark;
 use vivat_view::health::is_held_up;
 use vivat_view::progress::{Change, Position, WHOLE, pace, share};
 use vivat_view::quantity::counted;
@@ -141,6 +142,21 @@ impl Progress {
         }
         for line in lines {
             self.print_line(&format!("{job}: {}", shown(line)));
+        }
+    }
+
+    /// Returns true if a person watches a job that runs in stages, as queries do.
+    pub fn wants_remarks(&self) -> bool {
+        let is_for_people = matches!(self.form, Form::Bar(..) | Form::Lines);
+        let latest = self.latest.as_ref();
+        is_for_people && latest.is_some_and(|change| stages::is_staged(&change.job))
+    }
+
+    /// Prints a remark on the running job.
+    pub fn remark(&self, app: &App, remark: Remark) {
+        match &self.form {
+            Form::Bar(bar, _) => bar.suspend(|| app.note_early(remark)),
+            Form::Lines | Form::Json | Form::Nothing => app.note_early(remark),
         }
     }
 

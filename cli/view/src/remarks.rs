@@ -72,6 +72,7 @@ pub fn all(job: &JobView, passed_over: &[InputRemark]) -> Vec<Remark> {
         .chain(crate::commands::remarks(job))
         .chain(crate::commits::remarks(job))
         .chain(crate::restore::remarks(job))
+        .chain(crate::slow_joins::remarks(job))
         .chain(crate::vacuum::remarks(&job.details))
         .collect()
 }

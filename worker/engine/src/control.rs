@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use vivat_shared::view::RunningCounts;
 
 use vivat_mapreduce::StopSignal;
@@ -18,6 +19,19 @@ pub struct Progress {
     inputs_failed: AtomicU64,
     /// [`PAST_RECALL`] and [`ABANDONED`]. They are one word, so only one side wins a race.
     gate: AtomicU64,
+    status: Mutex<Option<Arc<dyn StatusSource>>>,
+}
+
+/// Knows the status of a task. Another thread asks, because the task may be too busy to tell.
+pub trait StatusSource: std::fmt::Debug + Send + Sync {
+    /// Returns one line for the user, if there is something to say.
+    fn status(&self) -> Option<String>;
+}
+
+impl StatusSource for Option<String> {
+    fn status(&self) -> Option<String> {
+        self.clone()
+    }
 }
 
 const PAST_RECALL: u64 = 1;
@@ -44,6 +58,17 @@ impl Progress {
             inputs_succeeded: self.inputs_succeeded.load(Ordering::Relaxed),
             inputs_failed: self.inputs_failed.load(Ordering::Relaxed),
         }
+    }
+
+    /// Replaces the source of the task's status.
+    pub fn set_status(&self, source: Arc<dyn StatusSource>) {
+        *self.status.lock() = Some(source);
+    }
+
+    /// Returns the task's status, if it has one.
+    #[must_use]
+    pub fn status(&self) -> Option<String> {
+        self.status.lock().as_ref()?.status()
     }
 
     /// Counts a whole input as done.

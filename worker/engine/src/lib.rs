@@ -40,7 +40,7 @@ mod view;
 
 pub use compression::Compression;
 pub use concatenate::concatenate;
-pub use control::{CancelFlag, Progress};
+pub use control::{CancelFlag, Progress, StatusSource};
 pub use error::{EngineError, InputProblem, StorageUse};
 pub use executable::Executable;
 pub use input::{

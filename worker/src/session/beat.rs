@@ -199,13 +199,14 @@ fn log_disk_change(before: &str, problem: &str) {
 
 fn progress(grant: &Grant, stillness: Stillness) -> v1::AttemptProgress {
     let counts = grant.progress.counts();
+    let status = grant.progress.status();
     v1::AttemptProgress {
         attempt: Some(grant.attempt.into()),
         bytes_done: grant.progress.bytes(),
         records_done: counts.records,
         inputs_succeeded: counts.inputs_succeeded,
         inputs_failed: counts.inputs_failed,
-        status: grant.status.get(),
+        status: status.unwrap_or_else(|| grant.status.get()),
         still_ms: stillness.still_ms,
         waits_for: stillness.waits_for.map_or("", Wait::word).to_owned(),
         is_past_recall: stillness.is_past_recall,

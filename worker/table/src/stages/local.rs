@@ -25,7 +25,10 @@ use super::keys::{KeyTest, in_input_columns};
 use super::leaf::{Leaf, chained, one_batch};
 use super::ranges::{self, Boundaries};
 use super::share::{Share, runs_of};
-use super::{Division, MergeTask, Node, Phase, Plan, Role, Stage, Stages, Value, sort};
+use super::{
+    Division, JoinOutline, MergeTask, Node, Phase, Plan, Role, Stage, Stages, Value, sort,
+};
+use crate::choices::range_join::with_optional_index;
 use crate::sink::Partitioner;
 use crate::source::{Access, Scan};
 use crate::trees::RewriteTree;
@@ -43,6 +46,8 @@ pub(crate) struct Local<'t> {
     pub(crate) written: &'t BTreeMap<u32, Vec<InputFile>>,
     /// Wraps each operator.
     pub(crate) watch: &'t dyn Fn(Plan) -> Plan,
+    /// Does the same for an operator that may do the work of a join.
+    pub(crate) watch_join: &'t dyn Fn(Plan, Option<JoinOutline>) -> Plan,
     pub(crate) fetcher: Fetcher,
     /// Its number among so many tasks.
     pub(crate) task: u32,
@@ -196,7 +201,12 @@ impl Local<'_> {
         if self.stages.tuning.strategy == MemoryStrategy::SpillingJoins {
             self.with_spills(node, operator)
         } else {
-            self.with_smaller_build_side(node, operator)
+            let operator = self.with_smaller_build_side(node, operator)?;
+            // Later operators may rely on the order of the probing side.
+            if node.plan.output_ordering().is_some() {
+                return Ok(operator);
+            }
+            with_optional_index(operator, &self.stages.chooser)
         }
     }
 
@@ -303,7 +313,9 @@ impl Builder<'_> {
             }
             Role::Undivided => self.undivided(plan)?,
         };
-        Ok((self.local.watch)(operator))
+        // A node without children only reads or wraps the rows of its plan.
+        let join = children.first().and_then(|_| JoinOutline::new(plan));
+        Ok((local.watch_join)(operator, join))
     }
 
     /// Returns a sort with a limit. Its worst row so far tells the scan below which rows to skip.
@@ -372,7 +384,10 @@ impl Builder<'_> {
                     .is_some_and(|table| counted.insert(table.name.clone()));
                 scan.for_task(0..1, &self.local.access, is_counted)
             });
-            Ok(Transformed::yes((self.local.watch)(opened.unwrap_or(plan))))
+            let join = JoinOutline::new(&plan);
+            let plan = with_optional_index(plan, &self.local.stages.chooser)?;
+            let watched = (self.local.watch_join)(opened.unwrap_or(plan), join);
+            Ok(Transformed::yes(watched))
         });
         Ok(chained(plan, all_partitions(&opened?.data)))
     }

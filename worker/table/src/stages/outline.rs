@@ -12,9 +12,11 @@ use datafusion::common::JoinType;
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr};
 use datafusion::physical_expr_common::physical_expr::fmt_sql;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::displayable;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::utils::JoinOnRef;
-use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, SortMergeJoinExec};
+use datafusion::physical_plan::materialized_cte::MaterializedCteScanExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
@@ -23,10 +25,14 @@ use vivat_shared::limits::OPERATORS_BYTES_MAX;
 use vivat_shared::shown::{shorten, shown};
 
 use super::{Answer, Division, Node, Plan, Role, Stage, Stages};
+use crate::choices::range_join::nested_loop;
 use crate::source::Scan;
 
 /// A longer line is cut.
 const LINE_BYTES_MAX: usize = 120;
+/// These two keep the name of a join within the status of a task.
+const SIDE_BYTES_MAX: usize = 45;
+const CONDITION_BYTES_MAX: usize = 70;
 
 /// Operators that need no details, by a part of their names. Any other only computes columns or
 /// moves rows, and is left out.
@@ -47,7 +53,7 @@ static GENERATED: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r#"(?x) \b (?:
           (?:U?Int\d+|Float\d+|Boolean) \( (?<constant>[^()]*) \)
         | Utf8(?:View)? \(" (?<text>[^"]*) "\)
-        | (?:alias|group_alias_|__common_expr_) \d+ \b
+        | (?:alias|group_alias_|__common_expr_|__key_|join_proj_push_down_) \d+ \b
     )"#;
     Regex::new(pattern).expect("the pattern is valid")
 });
@@ -79,6 +85,66 @@ impl Stages {
         }
         texts
     }
+}
+
+/// A join as a remark names it.
+#[derive(Debug)]
+pub(crate) struct JoinOutline {
+    /// Like "the join of `orders` and `rates` on `day = since`".
+    pub(crate) name: String,
+    pub(crate) has_equality: bool,
+}
+
+impl JoinOutline {
+    /// Returns `None` for other operators. The plan must not be cut, so that it has its scans.
+    pub(crate) fn new(plan: &Plan) -> Option<Self> {
+        let (condition, has_equality) = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+            (Some(equalities(join.on())), true)
+        } else if let Some(join) = plan.downcast_ref::<SortMergeJoinExec>() {
+            (Some(equalities(join.on())), true)
+        } else if let Some(join) = nested_loop(plan) {
+            (join.filter().map(|filter| sql(filter.expression())), false)
+        } else if plan.is::<CrossJoinExec>() {
+            (None, false)
+        } else {
+            return None;
+        };
+
+        let sides: Vec<String> = plan.children().into_iter().map(side_name).collect();
+        let mut name = format!("the join of {}", sides.join(" and "));
+        if let Some(condition) = condition {
+            let mut condition = shown(&as_typed(&condition, plan)).into_owned();
+            shorten(&mut condition, CONDITION_BYTES_MAX);
+            name = format!("{name} on `{condition}`");
+        }
+        Some(Self { name, has_equality })
+    }
+}
+
+/// Lists the tables of a join's side, without their folders.
+fn side_name(side: &Plan) -> String {
+    let (mut names, mut waiting) = (Vec::new(), vec![side]);
+    while let Some(plan) = waiting.pop() {
+        waiting.extend(plan.children().into_iter().rev());
+        if let Some(table) = Scan::from_plan(plan).and_then(Scan::table) {
+            let mut parts = table.name.rsplit('/');
+            let last = parts.find(|part| !part.is_empty() && !part.starts_with('*'));
+            names.push(last.unwrap_or(&table.name).to_owned());
+        } else if plan.is::<MaterializedCteScanExec>() {
+            // The operator tells its name only in print.
+            let line = displayable(plan.as_ref()).one_line().to_string();
+            names.extend(
+                line.split_once("name=")
+                    .map(|(_, name)| name.trim_end().to_owned()),
+            );
+        }
+    }
+    if names.is_empty() {
+        return "generated rows".to_owned();
+    }
+    let mut names = shown(&names.join(", ")).into_owned();
+    shorten(&mut names, SIDE_BYTES_MAX);
+    format!("`{names}`")
 }
 
 fn lines(stage: &Stage) -> Vec<String> {
@@ -222,11 +288,15 @@ fn join(kind: JoinType, keys: JoinOnRef<'_>) -> String {
         JoinType::LeftAnti | JoinType::RightAnti => "anti join",
         _ => "semi join",
     };
+    format!("{kind} on {}", equalities(keys))
+}
+
+fn equalities(keys: JoinOnRef<'_>) -> String {
     let keys: Vec<String> = keys
         .iter()
         .map(|(left, right)| format!("{} = {}", sql(left), sql(right)))
         .collect();
-    format!("{kind} on {}", keys.join(" and "))
+    keys.join(" and ")
 }
 
 fn order(keys: &LexOrdering) -> String {

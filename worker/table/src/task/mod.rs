@@ -11,6 +11,7 @@ pub(crate) mod program;
 mod rewrite;
 mod runtime;
 pub(crate) mod sample;
+mod slow_joins;
 mod stored_plan;
 mod survey;
 
@@ -84,6 +85,7 @@ impl Task<'_> {
                 let mut observed = access.notes.observations();
                 observed.merge(&take_remarks());
                 observed.details.extend(self.stages.suspects.remarks());
+                observed.details.extend(monitor.slow_joins());
                 observed.count(&monitor.counters());
                 return Ok(Ended::Done {
                     rows,
@@ -148,6 +150,7 @@ impl Task<'_> {
             tasks: given.tasks.min(stage.tasks_max(self.stages.tuning)),
             written: &given.written,
             watch: &|operator| monitor.watch(operator),
+            watch_join: &|operator, join| monitor.watch_join(operator, join),
         };
         match &self.stages.answer {
             Answer::Lines(text) => return self.write_lines(text.lines()),

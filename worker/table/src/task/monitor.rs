@@ -5,6 +5,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 use std::{fmt, io};
 
 use datafusion::arrow::array::RecordBatch;
@@ -20,10 +21,13 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use vivat_engine::{CancelFlag, EngineError, Progress, SpillSpace, StageTask};
 use vivat_shared::attempt::{Counters, counters};
+use vivat_shared::details::SlowJoin;
 use vivat_shared::stage::ReplanReason;
 
+use super::slow_joins::{JoinMeter, SlowJoins};
 use crate::dialect::syntax::SqlError;
 use crate::differences::DescendingKeys;
+use crate::stages::JoinOutline;
 use crate::tuning::MemoryStrategy;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -148,6 +152,7 @@ pub(crate) struct Monitor {
     progress: Arc<Progress>,
     /// The operators that are being polled, from the outermost in.
     polled: Mutex<Vec<Operator>>,
+    joins: Arc<SlowJoins>,
 }
 
 #[derive(Debug, Default)]
@@ -156,13 +161,22 @@ struct Spilled {
     written_bytes: u64,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Default)]
 struct Operator {
     consumer: Consumer,
     /// Its input since its last output.
     taken_bytes: usize,
     /// No operator below it is watched, so its rows are those that the task reads.
     is_source: bool,
+    join: Option<Arc<JoinMeter>>,
+}
+
+impl Operator {
+    fn stop_clock(&self) {
+        if let Some(join) = &self.join {
+            join.stop_clock(Instant::now());
+        }
+    }
 }
 
 impl Monitor {
@@ -175,17 +189,29 @@ impl Monitor {
             spilled: Mutex::default(),
             progress: task.progress.clone(),
             polled: Mutex::default(),
+            joins: Arc::default(),
         };
+        task.progress.set_status(monitor.joins.clone());
         monitor.blame(&[]);
         Arc::new(monitor)
     }
 
     /// Watches the output of one operator.
     pub(crate) fn watch(self: &Arc<Self>, input: Plan) -> Plan {
+        self.watch_join(input, None)
+    }
+
+    /// Does the same, and measures the join whose work the operator does.
+    pub(crate) fn watch_join(self: &Arc<Self>, input: Plan, join: Option<JoinOutline>) -> Plan {
         Arc::new(MonitorExec {
             input,
             monitor: self.clone(),
+            join: join.map(|outline| self.joins.add(outline)),
         })
+    }
+
+    pub(crate) fn slow_joins(&self) -> Vec<SlowJoin> {
+        self.joins.details(Instant::now())
     }
 
     /// Returns the rows that the task has read, and the bytes that it has spilled.
@@ -250,6 +276,7 @@ pub(crate) fn unwatched(line: &str) -> Option<&str> {
 struct MonitorExec {
     input: Plan,
     monitor: Arc<Monitor>,
+    join: Option<Arc<JoinMeter>>,
 }
 
 impl DisplayAs for MonitorExec {
@@ -272,7 +299,11 @@ impl ExecutionPlan for MonitorExec {
     }
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> Result<Plan> {
-        Ok(self.monitor.watch(children.swap_remove(0)))
+        Ok(Arc::new(Self {
+            input: children.swap_remove(0),
+            monitor: self.monitor.clone(),
+            join: self.join.clone(),
+        }))
     }
 
     fn apply_expressions(
@@ -293,6 +324,7 @@ impl ExecutionPlan for MonitorExec {
             operator: Operator {
                 consumer,
                 taken_bytes: 0,
+                join: self.join.clone(),
                 is_source: self
                     .input
                     .children()
@@ -302,6 +334,7 @@ impl ExecutionPlan for MonitorExec {
             monitor: self.monitor.clone(),
             task,
             rest: None,
+            rows: 0,
             keys: DescendingKeys::new(&self.input),
         }))
     }
@@ -314,6 +347,8 @@ struct MonitorStream {
     task: Arc<TaskContext>,
     /// The rows of a large batch that were not passed on yet.
     rest: Option<RecordBatch>,
+    /// The rows that the operator has given so far.
+    rows: u64,
     keys: DescendingKeys,
 }
 
@@ -323,15 +358,33 @@ impl MonitorStream {
         // Some of our own operators do not name their children.
         if let Some(taker) = polled.last_mut() {
             taker.is_source = false;
+            taker.stop_clock();
         }
-        polled.push(self.operator);
+        polled.push(std::mem::take(&mut self.operator));
         self.monitor.blame(&polled);
         drop(polled);
 
         let next = self.input.poll_next_unpin(context);
 
         let mut polled = self.monitor.polled.lock();
-        self.operator = polled.pop().unwrap_or(self.operator);
+        self.operator = polled.pop().unwrap_or_default();
+        if let Poll::Ready(next) = &next {
+            let rows = next
+                .iter()
+                .flatten()
+                .map(RecordBatch::num_rows)
+                .sum::<usize>();
+            self.rows += rows as u64;
+            if let Some(join) = polled.last().and_then(|taker| taker.join.as_ref()) {
+                join.add_input(rows, self.rows, Instant::now());
+            }
+            if let Some(join) = &self.operator.join {
+                join.add_output(rows);
+            }
+            if next.is_none() {
+                self.operator.stop_clock();
+            }
+        }
         if let Poll::Ready(Some(Ok(batch))) = &next {
             self.keys.watch(batch);
             self.operator.taken_bytes = 0;
@@ -366,6 +419,13 @@ impl Stream for MonitorStream {
         }
         self.rest = Some(batch.slice(rows_max, batch.num_rows() - rows_max));
         Poll::Ready(Some(Ok(batch.slice(0, rows_max))))
+    }
+}
+
+/// A limit drops its input before the end.
+impl Drop for MonitorStream {
+    fn drop(&mut self) {
+        self.operator.stop_clock();
     }
 }
 

@@ -92,6 +92,7 @@ fn supervise(
         .spawn(move || drop(sender.send(attempt(&query, order, own_channel, own_progress))))?;
 
     let (mut reported, mut since) = (None, Instant::now());
+    let mut status_sent = None;
     let mut cpu_time_before = cpu::used_by_process();
     loop {
         match ended.recv_timeout(REPORT_INTERVAL) {
@@ -114,6 +115,12 @@ fn supervise(
         if let rows @ 1.. = progress.records() - rows_sent {
             channel.with(|socket| wire::send(socket, &Event::Rows(rows)))?;
             rows_sent += rows;
+        }
+
+        let status = progress.status();
+        if status != status_sent {
+            channel.with(|socket| wire::send(socket, &Event::Status(status.clone())))?;
+            status_sent = status;
         }
 
         let activity = monitor::published();

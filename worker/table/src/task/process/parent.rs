@@ -125,6 +125,7 @@ impl Attempt<'_> {
                     }
                 }
                 Event::Busy(activity) => self.activity = activity,
+                Event::Status(status) => self.progress.set_status(Arc::new(status)),
                 Event::Rows(rows) => self.progress.add(0, rows),
                 Event::Ended(ended, cpu_time) => {
                     cpu::add(cpu_time);

@@ -82,6 +82,8 @@ pub(super) enum Event {
     Busy(Activity),
     /// It has read this many more rows.
     Rows(u64),
+    /// Its status has changed.
+    Status(Option<String>),
     /// The attempt has ended, after this much CPU time.
     Ended(Result<Ending, Failure>, Duration),
 }
