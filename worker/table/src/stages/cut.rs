@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use datafusion::common::tree_node::TreeNode;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
@@ -71,7 +71,9 @@ pub(super) struct Cutter {
     inside: Vec<Value>,
     /// The tables whose rows a scan counts already.
     counted: BTreeSet<String>,
-    /// The stage of each table of `with` that is computed once, by its id.
+    /// The plan of each table of `with` that is computed once, by its id.
+    common_tables: BTreeMap<u64, Plan>,
+    /// The stages of those that some operator has read so far.
     materialized: BTreeMap<u64, u32>,
 }
 
@@ -84,11 +86,22 @@ impl Cutter {
             around: Vec::new(),
             inside: Vec::new(),
             counted: BTreeSet::new(),
+            common_tables: BTreeMap::new(),
             materialized: BTreeMap::new(),
         }
     }
 
     pub(super) fn cut(mut self, plan: &Plan, parts: Parts) -> Option<Vec<Stage>> {
+        // Scalar subqueries are at the top of the plan, above the tables that they read.
+        plan.apply(|plan| {
+            if let Some(table) = plan.downcast_ref::<MaterializedCteExec>() {
+                self.common_tables
+                    .insert(table.buffer().id(), table.body().clone());
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })
+        .ok()?;
+
         let root = match parts {
             Parts::One | Parts::Exactly(..2) => self.gathered(plan)?,
             Parts::Several => self.node(plan)?,
@@ -222,7 +235,7 @@ impl Cutter {
 
     fn operator(&mut self, plan: &Plan) -> Option<Node> {
         if let Some(scan) = plan.downcast_ref::<MaterializedCteScanExec>() {
-            let stage = *self.materialized.get(&scan.id())?;
+            let stage = self.common_table(scan.id())?;
             return Some(Node::leaf(plan, Role::Parts(stage)));
         }
         if let Some(scan) = Scan::from_plan(plan) {
@@ -323,8 +336,7 @@ impl Cutter {
         rest: &dyn Fn(&mut Self, &Plan) -> Option<Node>,
     ) -> Option<Node> {
         if let Some(common) = plan.downcast_ref::<MaterializedCteExec>() {
-            let stage = self.stage(common.body(), Division::None)?;
-            self.materialized.insert(common.buffer().id(), stage);
+            self.common_table(common.buffer().id())?;
             return self.after_subqueries(plan.children().last()?, rest);
         }
         let Some(plan) = plan.downcast_ref::<ScalarSubqueryExec>() else {
@@ -346,6 +358,15 @@ impl Cutter {
         self.around.truncate(before);
         self.inside.extend(values);
         node
+    }
+
+    /// Returns the stage of a table of `with`, and makes it if nothing has read the table yet.
+    fn common_table(&mut self, id: u64) -> Option<u32> {
+        if let Some(body) = self.common_tables.remove(&id) {
+            let stage = self.stage(&body, Division::None)?;
+            self.materialized.insert(id, stage);
+        }
+        self.materialized.get(&id).copied()
     }
 
     /// Returns all rows of a plan as one partition.

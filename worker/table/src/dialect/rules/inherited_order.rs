@@ -10,31 +10,30 @@
 //!                                        Sort: day desc
 //! ```
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use datafusion::arrow::array::UInt64Array;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, Result};
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::expr::NullTreatment;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::ptr_eq::PtrEq;
 use datafusion::logical_expr::{
-    Aggregate, ColumnarValue, Distinct, DistinctOn, Expr, LogicalPlan, MaterializedCtePlan,
-    Projection, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility,
-    Window, WindowFrameUnits,
+    Aggregate, ColumnarValue, Distinct, DistinctOn, Expr, LogicalPlan, MaterializedCte,
+    MaterializedCtePlan, MaterializedCteScan, Projection, ScalarFunctionArgs, ScalarUDF,
+    ScalarUDFImpl, Signature, Sort, SortExpr, Volatility, Window, WindowFrameUnits,
 };
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::dialect::plans::{columns, has_expression};
-use crate::trees::RewriteTree;
+use crate::trees::{RewritePlan, RewriteTree};
 
 /// The functions whose value depends on the order of the rows.
-const BY_POSITION: [&str; 10] = [
+pub(super) const BY_POSITION: [&str; 10] = [
     "any_value",
     "array_agg",
     "first_value",
@@ -77,10 +76,11 @@ impl AnalyzerRule for InheritOrder {
                     input.distinct_on(distinct.clone())
                 }
                 LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table))
-                    if !has_expression(&table.cte, Expr::is_volatile_node)? =>
+                    if !has_expression(&table.cte, Expr::is_volatile_node)?
+                        && may_want_order(&table.continuation)?
+                        && let Some(rows) = Ordered::from_plan(&table.cte, &search)? =>
                 {
-                    search.tables.insert(table.id.as_u64(), table.cte.clone());
-                    return Ok(Transformed::no(plan));
+                    rows.materialized(table)?
                 }
                 _ => return Ok(Transformed::no(plan)),
             };
@@ -95,8 +95,53 @@ impl AnalyzerRule for InheritOrder {
 struct Search {
     /// How many operators have got an order so far. It makes the names of their keys unique.
     operators: usize,
-    /// The materialized tables that give the same rows if they are computed again, with their keys.
-    tables: HashMap<u64, Arc<LogicalPlan>>,
+}
+
+/// Returns true if a call may give another value when rows with equal keys come in another order.
+pub(crate) fn depends_on_order(call: &Expr) -> bool {
+    match call {
+        Expr::Alias(alias) => depends_on_order(&alias.expr),
+        Expr::AggregateFunction(call) => {
+            let name = call.func.name();
+            BY_POSITION.contains(&name) || name == "mode"
+        }
+        Expr::WindowFunction(call) => {
+            let (name, frame) = (call.fun.name(), &call.params.window_frame);
+            let has_all_rows = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
+            // Rows with equal keys have one rank.
+            let is_rank = name.ends_with("rank") || name == "cume_dist";
+            BY_POSITION.contains(&name)
+                || frame.units == WindowFrameUnits::Rows && !has_all_rows && !is_rank
+        }
+        _ => false,
+    }
+}
+
+/// Returns true if a plan may need the rows of a materialized table in their order.
+fn may_want_order(plan: &LogicalPlan) -> Result<bool> {
+    let ended = plan.apply_with_subqueries(|plan| {
+        Ok(match plan {
+            LogicalPlan::Distinct(Distinct::On(_)) => TreeNodeRecursion::Stop,
+            LogicalPlan::Limit(limit) if passes_stored_rows(&limit.input) => {
+                TreeNodeRecursion::Stop
+            }
+            _ => TreeNodeRecursion::Continue,
+        })
+    })?;
+    Ok(ended == TreeNodeRecursion::Stop
+        || passes_stored_rows(plan)
+        || has_expression(plan, lacks_order)?)
+}
+
+fn passes_stored_rows(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(_)) => true,
+        LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(_))
+        | LogicalPlan::Projection(_)
+        | LogicalPlan::SubqueryAlias(_)
+        | LogicalPlan::Filter(_) => plan.inputs().pop().is_some_and(passes_stored_rows),
+        _ => false,
+    }
 }
 
 fn lacks_order(call: &Expr) -> bool {
@@ -107,14 +152,10 @@ fn lacks_order(call: &Expr) -> bool {
                 && call.params.order_by.is_empty()
                 && !call.params.distinct
         }
-        Expr::WindowFunction(call) => {
-            let (name, frame) = (call.fun.name(), &call.params.window_frame);
-            let has_all_rows = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
-            // Without an order of its own, a window gives all rows one rank.
-            let is_rank = name.ends_with("rank") || name == "cume_dist";
-            call.params.order_by.is_empty()
-                && frame.units == WindowFrameUnits::Rows
-                && (BY_POSITION.contains(&name) || !has_all_rows && !is_rank)
+        Expr::WindowFunction(window) => {
+            window.params.order_by.is_empty()
+                && window.params.window_frame.units == WindowFrameUnits::Rows
+                && depends_on_order(call)
         }
         _ => false,
     }
@@ -145,11 +186,6 @@ impl Ordered {
                 let (on, input) = (distinct.on_expr.clone(), distinct.input.clone());
                 let wider = DistinctOn::try_new(on, columns, Some(order.clone()), input)?;
                 Ok(Self::new(LogicalPlan::Distinct(Distinct::On(wider)), keys))
-            }
-            LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan))
-                if let Some(table) = search.tables.get(&scan.id.as_u64()) =>
-            {
-                Self::from_plan(table, search)
             }
             LogicalPlan::Unnest(_) => match Self::from_first_ordered_input(plan, search)? {
                 Some(rows) => rows.with_arrival(search),
@@ -213,6 +249,35 @@ impl Ordered {
             .push(Expr::Column(Column::new_unqualified(name)).sort(true, false));
         let wider = Projection::try_new(columns, self.plan)?;
         Ok(Self::new(LogicalPlan::Projection(wider), self.keys))
+    }
+
+    /// Stores the keys with a table's rows, and lets each reader sort by them. To compute the table
+    /// again for one reader could pick other rows among ties.
+    fn materialized(self, table: &MaterializedCte) -> Result<LogicalPlan> {
+        let scan = MaterializedCteScan::new(table.id, &table.name, self.plan.schema().clone());
+        let sorted = Arc::new(LogicalPlan::Sort(Sort {
+            expr: self.keys,
+            input: Arc::new(LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(
+                scan,
+            ))),
+            fetch: None,
+        }));
+        let readers =
+            LogicalPlan::clone(&table.continuation).rewrite_up_with_subqueries(|plan| {
+                Ok(match &plan {
+                    LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan))
+                        if scan.id == table.id =>
+                    {
+                        let without_keys = Projection::try_new(columns(&plan), sorted.clone())?;
+                        Transformed::yes(LogicalPlan::Projection(without_keys))
+                    }
+                    _ => Transformed::no(plan),
+                })
+            })?;
+        let table = table.with_new_inputs(self.plan, Arc::new(readers.data));
+        Ok(LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(
+            table,
+        )))
     }
 
     fn aggregate(self, aggregate: &Aggregate) -> Result<LogicalPlan> {

@@ -1,0 +1,84 @@
+"""A `with` or a view that is read twice is computed once if it picks among ties, or saves work."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from test_joins import Tables
+
+duckdb = pytest.importorskip("duckdb")
+
+ROWS = """select id, (id * id + id // 7) % 12 stars, id % 100 k, 'n' || id % 999 as name
+    from range(120000) r(id)"""
+IN_STAGES = "--split-size=128KiB"
+SUMS = "with w as (select k, stars, sum(id) total from t group by all)"
+WORST = "with w as (from t order by stars limit 500)"
+# Each query with the number of its scans of `t`.
+QUERIES = {
+    f"{SUMS} select k from w where total = (select max(total) from w)": 1,
+    f"{SUMS} select x.k, y.total from w x join w y using (stars) where x.k = 1 and y.k = 2": 2,
+    f"{SUMS} select k from w x where total > (select avg(total) from w y where y.k = x.k)": 1,
+    """with w as (select k, sum(id) n from t where id > (select avg(id) from t) group by k)
+        select k from w where n > (select avg(n) from w)""": 2,
+    """with w as (select k, 100 // min(stars) n, min(stars) m from t group by k)
+        select n from w where m > 0 union all select n from w where m > 1""": 1,
+    """with w as (select k, sum(id) n from t group by k order by n desc)
+        select k, (select string_agg(k::text, '-') from w) from (from w limit 3)""": 1,
+    """with w as (select distinct on (k) k, id from t order by k desc, id)
+        select id, (select max(id) from w) from w limit 3""": 1,
+    """with w as (select grouping(stars) g, sum(id) // count(*) n from t group by rollup (stars))
+        select x.n - y.n from w x join w y on x.g < y.g""": 1,
+    """with m as materialized (select id, k from t), w as (from m order by id desc limit 5)
+        select string_agg(k::text, '-'), (select max(id) from w) from w""": 1,
+    """select * from (select count(*) from (from range(3) limit 9) r) w
+        union all select * from (select count(*) from (from range(5) limit 9) r) w""": 0,
+}
+TIES = [
+    WORST,
+    "create view w as from t order by stars limit 500;",
+    "with w as (select distinct on (id % 500) * from t)",
+    "with w as (from t qualify row_number() over (partition by k order by stars) <= 5)",
+    "with w as (select arg_min(id, stars) id, any_value(name) as name from t group by t.id % 500)",
+]
+
+
+@pytest.fixture(scope="module")
+def tables(tmp_path_factory: pytest.TempPathFactory) -> Tables:
+    folder = tmp_path_factory.mktemp("shared")
+    duckdb.sql(ROWS).write_parquet(f"{folder}/t.parquet", row_group_size=10240)
+    return Tables(folder)
+
+
+def scans(plan: str) -> list[str]:
+    return [line for line in plan.splitlines() if "file_type=parquet" in line]
+
+
+@pytest.mark.parametrize("query", QUERIES, ids=range(len(QUERIES)))
+def test_table_is_shared_where_that_saves_work(tables: Tables, query: str) -> None:
+    plan = tables.run(f"explain {query}", "", IN_STAGES)
+    assert len(scans(plan)) == QUERIES[query], plan
+    assert "Stage 2" in plan or not QUERIES[query]
+    for flags in ([], [IN_STAGES]):
+        assert tables.rows(query, "", *flags) == tables.expected(query)
+
+
+@pytest.mark.parametrize("table", TIES, ids=range(len(TIES)))
+def test_table_that_picks_among_ties_equals_itself(tables: Tables, table: str) -> None:
+    query = "select count(y.name) from w x join w y on x.id = y.id"
+    explained = f"{table} explain {query}" if table.endswith(";") else f"explain {table} {query}"
+    plan = tables.run(explained, "all=off", IN_STAGES)
+    assert len(scans(plan)) == 1
+    assert re.search(r"shared-with: w once for 2 uses, about [\d,]+ rows", plan)
+    assert tables.rows(f"{table} {query}", "all=off", IN_STAGES) == [["500"]]
+
+
+def test_shared_table_reads_only_what_some_reader_wants(tables: Tables) -> None:
+    query = """with w as (select *, row_number() over (partition by k order by id) r from t)
+        select x.id, y.id from w x join w y using (r) where x.k = 1 and y.k = 2"""
+    plan = tables.run(f"explain {query}", "", IN_STAGES)
+    (scan,) = scans(plan)
+    assert "projection=[id, k]" in scan
+    assert "predicate=k@" in scan
+    assert tables.run(f"explain {query}", "", IN_STAGES) == plan
+    assert tables.rows(query, "", IN_STAGES) == tables.expected(query)

@@ -1,0 +1,221 @@
+//! Finds the parts of a plan that occur several times, and that could be computed once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, Result};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
+
+use super::filters::{self, FilteredColumns};
+use crate::choices::expressions::may_fail;
+use crate::dialect::plans::has_expression;
+use crate::dialect::rules::inherited_order::depends_on_order;
+
+/// The equal copies of a named table, or of a part of one.
+pub(super) struct Copies {
+    pub(super) plan: LogicalPlan,
+    pub(super) name: String,
+    pub(super) picks_among_ties: bool,
+    /// Each reader has a filter that the optimizer would move to the scans of its copy.
+    pub(super) are_all_filtered: bool,
+    count: usize,
+}
+
+/// Returns the repeated parts that group, join or pick among ties, the largest first.
+pub(super) fn find(plan: &LogicalPlan) -> Result<Vec<Copies>> {
+    let (mut names, mut search) = (BTreeSet::new(), Search::default());
+    plan.apply_with_subqueries(|plan| {
+        if let LogicalPlan::SubqueryAlias(table) = plan
+            && !names.insert(table.alias.table().to_owned())
+        {
+            search.repeated_names.insert(table.alias.table().to_owned());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    if !search.repeated_names.is_empty() {
+        search.visit(plan, None, &FilteredColumns::new())?;
+    }
+
+    let mut found = Vec::new();
+    for copies in search.by_size.into_values().rev().flatten() {
+        if copies.count > 1
+            && !reads_outer_query(&copies.plan)?
+            && !has_expression(&copies.plan, Expr::is_volatile_node)?
+        {
+            found.push(copies);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns true if two plans give the same rows. To `==`, `range(3)` and `range(5)` are equal.
+pub(super) fn is_copy(plan: &LogicalPlan, other: &LogicalPlan) -> bool {
+    plan == other && sources(plan) == sources(other)
+}
+
+fn sources(plan: &LogicalPlan) -> Vec<*const ()> {
+    let mut sources = Vec::new();
+    let _infallible = plan.apply_with_subqueries(|plan| {
+        if let LogicalPlan::TableScan(scan) = plan {
+            sources.push(Arc::as_ptr(&scan.source).cast());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    });
+    sources
+}
+
+/// Returns true if a plan, or a subquery in it, names a column that is not the plan's own.
+fn reads_outer_query(plan: &LogicalPlan) -> Result<bool> {
+    let mut outer = Vec::new();
+    add_outer_columns(plan, &mut outer)?;
+    Ok(!outer.is_empty())
+}
+
+fn add_outer_columns(plan: &LogicalPlan, outer: &mut Vec<Column>) -> Result<()> {
+    plan.apply_expressions(|expr| {
+        expr.apply(|part| {
+            if let Expr::OuterReferenceColumn(_, column) = part {
+                outer.push(column.clone());
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })
+    })?;
+
+    // A subquery may read the inputs of its operator, and a lateral table those before it.
+    let inputs = plan.inputs();
+    let mut add = |inner: &LogicalPlan, visible: &[&LogicalPlan]| -> Result<TreeNodeRecursion> {
+        let mut columns = Vec::new();
+        add_outer_columns(inner, &mut columns)?;
+        columns.retain(|column| !visible.iter().any(|own| own.schema().has_column(column)));
+        outer.extend(columns);
+        Ok(TreeNodeRecursion::Continue)
+    };
+    plan.apply_subqueries(|subquery| add(subquery, &inputs))?;
+    let is_join = matches!(plan, LogicalPlan::Join(_));
+    for (position, input) in inputs.iter().enumerate() {
+        add(input, &inputs[..if is_join { position } else { 0 }])?;
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+struct Search {
+    repeated_names: BTreeSet<String>,
+    /// The parts by the number of their operators.
+    by_size: BTreeMap<usize, Vec<Copies>>,
+}
+
+/// What the search has learned about an operator and all below it.
+#[derive(Default)]
+struct Subtree {
+    operators: usize,
+    groups_or_joins: bool,
+    /// Only operators with one input lie above the one that picks.
+    picks_among_ties: bool,
+}
+
+impl Search {
+    /// `name` is that of the nearest repeated table around the plan.
+    fn visit(
+        &mut self,
+        plan: &LogicalPlan,
+        name: Option<&str>,
+        filtered: &FilteredColumns,
+    ) -> Result<Subtree> {
+        let name = match plan {
+            // Its rows change from round to round.
+            LogicalPlan::RecursiveQuery(_) => return Ok(Subtree::default()),
+            LogicalPlan::SubqueryAlias(table)
+                if self.repeated_names.contains(table.alias.table()) =>
+            {
+                Some(table.alias.table())
+            }
+            _ => name,
+        };
+        let mut subtree = Subtree {
+            operators: 1,
+            groups_or_joins: matches!(
+                plan,
+                LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) | LogicalPlan::Join(_)
+            ),
+            picks_among_ties: picks_among_ties(plan),
+        };
+        let inputs = plan.inputs();
+        for input in &inputs {
+            let mut below = filters::passed_on(plan, filtered, input);
+            below.extend(filters::own(plan, input));
+            let below = self.visit(input, name, &below)?;
+            subtree.operators += below.operators;
+            subtree.groups_or_joins |= below.groups_or_joins;
+            subtree.picks_among_ties |= below.picks_among_ties && inputs.len() == 1;
+        }
+        plan.apply_subqueries(|subquery| {
+            subtree.operators += self
+                .visit(subquery, name, &FilteredColumns::new())?
+                .operators;
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+
+        if let Some(name) = name
+            && (subtree.groups_or_joins || subtree.picks_among_ties)
+            && can_be_stored(plan)
+        {
+            self.add(plan, name, &subtree, filters::reach_scan(plan, filtered));
+        }
+        Ok(subtree)
+    }
+
+    fn add(&mut self, plan: &LogicalPlan, name: &str, subtree: &Subtree, is_filtered: bool) {
+        let known = self.by_size.entry(subtree.operators).or_default();
+        match known.iter_mut().find(|copies| is_copy(plan, &copies.plan)) {
+            Some(copies) => {
+                copies.count += 1;
+                copies.are_all_filtered &= is_filtered;
+            }
+            None => known.push(Copies {
+                plan: plan.clone(),
+                name: name.to_owned(),
+                picks_among_ties: subtree.picks_among_ties,
+                are_all_filtered: is_filtered,
+                count: 1,
+            }),
+        }
+    }
+}
+
+/// Returns true if the operator's output may depend on the order in which its rows arrive.
+fn picks_among_ties(plan: &LogicalPlan) -> bool {
+    let calls = match plan {
+        LogicalPlan::Limit(_) | LogicalPlan::Distinct(Distinct::On(_)) => return true,
+        LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
+        LogicalPlan::Window(window) => &window.window_expr,
+        _ => return false,
+    };
+    calls.iter().any(depends_on_order)
+}
+
+/// Returns false if each reader must keep the top of this plan. A lower part may still be shared.
+fn can_be_stored(plan: &LogicalPlan) -> bool {
+    match plan {
+        // The analyzer tells `except` from `except all` by a `distinct` right below the join.
+        LogicalPlan::Distinct(Distinct::All(_)) | LogicalPlan::Join(_) => false,
+        _ => !needs_reader(plan),
+    }
+}
+
+/// Returns true if stored rows would lose their order, or if a column may fail in rows that the
+/// reader's filter drops.
+fn needs_reader(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Sort(_) | LogicalPlan::Subquery(_) => true,
+        LogicalPlan::Projection(projection) => {
+            let input = &projection.input;
+            let mut columns = projection.expr.iter();
+            columns.any(|column| may_fail(column, input.schema())) || needs_reader(input)
+        }
+        LogicalPlan::SubqueryAlias(table) => needs_reader(&table.input),
+        LogicalPlan::Filter(filter) => needs_reader(&filter.input),
+        _ => false,
+    }
+}

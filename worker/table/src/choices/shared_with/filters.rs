@@ -1,0 +1,103 @@
+//! Foresees how far the optimizer will move filters. A wrong guess costs only time.
+
+use std::collections::BTreeSet;
+
+use datafusion::common::Column;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+
+/// The positions of a plan's columns that a condition above it compares with constants.
+pub(super) type FilteredColumns = BTreeSet<usize>;
+
+/// Returns the column of a condition that depends on nothing else.
+pub(super) fn only_column(condition: &Expr) -> Option<&Column> {
+    let reads_more = condition.exists(|part| {
+        Ok(part.is_volatile_node()
+            || matches!(
+                part,
+                Expr::Exists(_)
+                    | Expr::InSubquery(_)
+                    | Expr::ScalarSubquery(_)
+                    | Expr::SetComparison(_)
+                    | Expr::OuterReferenceColumn(..)
+            ))
+    });
+    let columns = condition.column_refs();
+    if columns.len() > 1 || reads_more.unwrap_or(true) {
+        return None;
+    }
+    columns.into_iter().next()
+}
+
+/// Returns the columns of an input that the operator itself filters.
+pub(super) fn own(plan: &LogicalPlan, input: &LogicalPlan) -> FilteredColumns {
+    let condition = match plan {
+        LogicalPlan::Filter(filter) => Some(&filter.predicate),
+        LogicalPlan::Join(join) => join.filter.as_ref(),
+        _ => None,
+    };
+    let columns = condition
+        .into_iter()
+        .flat_map(split_conjunction)
+        .filter(|part| !matches!(part, Expr::IsNotNull(_)))
+        .filter_map(only_column);
+    positions(columns, input)
+}
+
+/// Returns the columns of an input to which the operator passes the filters of its output.
+pub(super) fn passed_on(
+    plan: &LogicalPlan,
+    filtered: &FilteredColumns,
+    input: &LogicalPlan,
+) -> FilteredColumns {
+    let computed = match plan {
+        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => return filtered.clone(),
+        LogicalPlan::Limit(_) => return FilteredColumns::new(),
+        LogicalPlan::Projection(projection) => &projection.expr,
+        LogicalPlan::Aggregate(aggregate) => &aggregate.group_expr,
+        _ => {
+            let columns: Vec<Column> = filtered
+                .iter()
+                .filter_map(|position| plan.schema().iter().nth(*position))
+                .map(Column::from)
+                .filter(|column| passes_windows(plan, column))
+                .collect();
+            return positions(columns.iter(), input);
+        }
+    };
+    let columns = filtered
+        .iter()
+        .filter_map(|position| computed.get(*position))
+        .flat_map(Expr::column_refs);
+    positions(columns, input)
+}
+
+/// Returns true if a filter of these columns would drop rows of some table.
+pub(super) fn reach_scan(plan: &LogicalPlan, filtered: &FilteredColumns) -> bool {
+    if filtered.is_empty() {
+        return false;
+    }
+    let inputs = plan.inputs();
+    inputs.is_empty()
+        || inputs
+            .iter()
+            .any(|input| reach_scan(input, &passed_on(plan, filtered, input)))
+}
+
+fn passes_windows(plan: &LogicalPlan, column: &Column) -> bool {
+    let LogicalPlan::Window(window) = plan else {
+        return true;
+    };
+    let key = Expr::Column(column.clone());
+    window.window_expr.iter().all(|call| match call {
+        Expr::WindowFunction(call) => call.params.partition_by.contains(&key),
+        _ => false,
+    })
+}
+
+fn positions<'c>(columns: impl Iterator<Item = &'c Column>, plan: &LogicalPlan) -> FilteredColumns {
+    columns
+        .filter_map(|column| plan.schema().maybe_index_of_column(column))
+        .collect()
+}

@@ -1,0 +1,165 @@
+//! Computes a table of `with`, or a view, once if the query reads it several times.
+//!
+//! DataFusion puts a copy of its plan at each use. This rule finds the equal copies again:
+//!
+//! ```text
+//! Join                          MaterializedCte: w
+//!   w: Aggregate(sales)   =>      Aggregate(sales)
+//!   w: Aggregate(sales)           Join
+//!                                   Scan: w
+//!                                   Scan: w
+//! ```
+//!
+//! A table that picks among ties is always shared, because two copies could pick different rows.
+//! Any other is shared if that saves work. Tables that call `random` are left to
+//! `rewrite/volatile.rs`: only the text tells two uses of one from two subqueries that look alike.
+
+mod copies;
+mod filters;
+mod narrow;
+mod subqueries;
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::logical_expr::{
+    Aggregate, Expr, LogicalPlan, MaterializedCte, MaterializedCteId, MaterializedCtePlan,
+    MaterializedCteScan, Projection,
+};
+
+use self::copies::{Copies, is_copy};
+pub(crate) use self::narrow::narrow_tables;
+pub(crate) use self::subqueries::SubqueriesInTurn;
+use super::{Chooser, Rule};
+use crate::trees::RewritePlan;
+
+/// A table that reads fewer rows is computed again in less time than a further stage takes.
+const READ_ROWS_MIN: u64 = 100_000;
+/// A join is shared if it reads this many times the rows that it gives. More rows cost too much to
+/// store, and the keys of their readers' joins would no longer filter them.
+const REDUCTION_MIN: u64 = 4;
+
+type Optimize<'o> = &'o dyn Fn(LogicalPlan) -> Result<LogicalPlan>;
+
+/// Rewrites a plan before the analyzer, after which the copies would differ.
+pub(crate) fn share_tables(
+    mut plan: LogicalPlan,
+    chooser: &Chooser,
+    optimize: Optimize<'_>,
+) -> Result<LogicalPlan> {
+    if let LogicalPlan::Analyze(analyze) = &mut plan {
+        let query = LogicalPlan::clone(&analyze.input);
+        analyze.input = Arc::new(share_tables(query, chooser, optimize)?);
+        return Ok(plan);
+    }
+    // Each turn removes a copy. Large tables come first, because a table that only they read is
+    // then left with one use.
+    loop {
+        let chosen = copies::find(&plan)?.into_iter().find(|copies| {
+            copies.picks_among_ties
+                || chooser.is_on(Rule::SharedWith)
+                    && chooser.accepts(Rule::SharedWith, saves_work(copies, chooser, optimize))
+        });
+        match chosen {
+            Some(copies) => plan = share(plan, &copies)?,
+            None => return Ok(plan),
+        }
+    }
+}
+
+fn saves_work(copies: &Copies, chooser: &Chooser, optimize: Optimize<'_>) -> bool {
+    // One reader without a filter needs all rows anyway.
+    if copies.are_all_filtered {
+        return false;
+    }
+    let read_rows = read_rows(&copies.plan, chooser);
+    if read_rows < READ_ROWS_MIN {
+        return false;
+    }
+    // Only the optimizer finds the keys of joins, which an estimate needs.
+    is_grouped(&copies.plan)
+        || matches!(copies.plan, LogicalPlan::SubqueryAlias(_))
+            && optimize(copies.plan.clone())
+                .is_ok_and(|plan| chooser.estimate(&plan).rows() <= read_rows / REDUCTION_MIN)
+}
+
+fn read_rows(plan: &LogicalPlan, chooser: &Chooser) -> u64 {
+    if let LogicalPlan::TableScan(_) = plan {
+        return chooser.estimate(plan).rows();
+    }
+    plan.inputs()
+        .into_iter()
+        .map(|input| read_rows(input, chooser))
+        .fold(0, u64::saturating_add)
+}
+
+/// Returns true if the rows of each table pass an aggregate.
+fn is_grouped(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) => true,
+        LogicalPlan::TableScan(_) => false,
+        _ => plan.inputs().into_iter().all(is_grouped),
+    }
+}
+
+/// Replaces the copies by scans of one materialized table.
+fn share(plan: LogicalPlan, copies: &Copies) -> Result<LogicalPlan> {
+    let body = Arc::new(copies.plan.clone());
+    // The analyzer may take the hidden column of grouping sets away, and scans must keep theirs.
+    let columns = body
+        .schema()
+        .iter()
+        .filter(|(_, field)| field.name() != Aggregate::INTERNAL_GROUPING_ID)
+        .map(Expr::from)
+        .collect();
+    let body = Arc::new(LogicalPlan::Projection(Projection::try_new(columns, body)?));
+    let id = MaterializedCteId::next();
+    let scan = MaterializedCteScan::new(id, &copies.name, body.schema().clone());
+    let scan = LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan));
+
+    let replaced = plan.transform_down_with_subqueries(|plan| {
+        Ok(if matches!(plan, LogicalPlan::RecursiveQuery(_)) {
+            Transformed::new(plan, false, TreeNodeRecursion::Jump)
+        } else if is_copy(&plan, &copies.plan) {
+            Transformed::yes(scan.clone())
+        } else {
+            Transformed::no(plan)
+        })
+    })?;
+
+    let declare = |continuation: LogicalPlan| -> Result<LogicalPlan> {
+        if MaterializedCteScan::find_in(&continuation, id)?.is_empty() {
+            return Ok(continuation);
+        }
+        let table = MaterializedCte::try_new(id, &copies.name, body.clone(), continuation.into())?;
+        Ok(LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(
+            table,
+        )))
+    };
+    // The table is declared at the root, or else below the materialized tables that it reads.
+    let declared = replaced.data.rewrite_up_with_subqueries(|mut plan| {
+        if let LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(outer)) = &mut plan
+            && !MaterializedCteScan::find_in(&body, outer.id)?.is_empty()
+        {
+            outer.continuation = Arc::new(declare(LogicalPlan::clone(&outer.continuation))?);
+            return Ok(Transformed::yes(plan));
+        }
+        Ok(Transformed::no(plan))
+    })?;
+    declare(declared.data)
+}
+
+/// Adds a line to `explain` for each materialized table of an optimized plan.
+pub(crate) fn note_tables(plan: &LogicalPlan, chooser: &Chooser) -> Result<()> {
+    plan.apply_with_subqueries(|plan| {
+        if let LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table)) = plan
+            && let uses @ 2.. = table.scans()?.len()
+        {
+            let what = format!("{} once for {uses} uses", table.name);
+            chooser.note(Rule::SharedWith, &what, chooser.estimate(&table.cte).rows());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(())
+}
