@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::compute::DatePart;
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::config::ConfigOptions;
@@ -24,6 +25,7 @@ use super::average::WatchedAverage;
 use super::kinds::Difference;
 use super::suspects::Suspects;
 use super::values;
+use crate::dialect::rules::durations::date_part;
 use crate::functions::self_sorting::sorts_itself;
 use crate::functions::whole::WHOLE;
 
@@ -146,7 +148,7 @@ impl Watcher<'_> {
                 self.watch(start, Difference::NegativeStart);
             }
             ("date_part", [unit, time])
-                if text(unit).starts_with("hour")
+                if date_part(unit) == Some(DatePart::Hour)
                     && matches!(self.type_of(time), DataType::Duration(_)) =>
             {
                 self.watch(time, Difference::AllHours);

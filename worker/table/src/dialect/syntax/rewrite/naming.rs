@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Distinct, Expr, GroupByExpr, OrderBy, OrderByKind, Select, SelectItem,
-    TableFactor,
+    TableFactor, UnaryOperator,
 };
 
 use super::{build, calls, macros};
@@ -39,6 +39,34 @@ pub(super) fn number_distinct_keys(select: &Select, order_by: &mut OrderBy) {
         {
             key.expr = build::number(position + 1);
         }
+    }
+}
+
+/// In `select 2024 as year ... group by year`, DataFusion would take the number for a position. A
+/// cast to its own type hides it.
+pub(super) fn hide_grouped_numbers(select: &mut Select) {
+    for item in &mut select.projection {
+        if let SelectItem::ExprWithAlias { expr, alias } = item
+            && is_whole_number(expr)
+            && walk::has_expr(
+                &select.group_by,
+                |key| matches!(key, Expr::Identifier(name) if name.value == alias.value),
+            )
+        {
+            *expr = build::expr("cast($1 as bigint)", &[&*expr]);
+        }
+    }
+}
+
+fn is_whole_number(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner)
+        | Expr::UnaryOp {
+            op: UnaryOperator::Minus | UnaryOperator::Plus,
+            expr: inner,
+        } => is_whole_number(inner),
+        Expr::Value(value) => value.to_string().parse::<i64>().is_ok(),
+        _ => false,
     }
 }
 
@@ -176,6 +204,10 @@ fn derived_name(expr: &Expr) -> String {
             && item.to_string().eq_ignore_ascii_case("count(*)")
         {
             *part = item.clone();
+        } else if let Expr::BinaryOp { op, .. } = part
+            && *op == BinaryOperator::DuckIntegerDivide
+        {
+            *op = BinaryOperator::Divide;
         }
     });
     uncast.to_string()

@@ -1,0 +1,92 @@
+//! Computes the random keys of a sort or a window once, as columns.
+//!
+//! DataFusion computes a key again in each shuffle, sort and merge. A random one would then have
+//! other values, so a sample would favour some splits, and a window's partitions would fall apart.
+//!
+//! ```text
+//! Sort: random()   =>   Projection: t.*
+//!   t                     Sort: key
+//!                           Projection: t.*, random() as key
+//! ```
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::alias::AliasGenerator;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
+use datafusion::optimizer::AnalyzerRule;
+
+use crate::dialect::plans::columns;
+use crate::trees::RewritePlan;
+
+#[derive(Debug)]
+pub(crate) struct RandomKeys;
+
+impl AnalyzerRule for RandomKeys {
+    fn name(&self) -> &str {
+        "random_keys"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        let names = AliasGenerator::new();
+        Ok(plan
+            .rewrite_up_with_subqueries(|plan| project_keys(plan, &names))?
+            .data)
+    }
+}
+
+fn project_keys(mut plan: LogicalPlan, names: &AliasGenerator) -> Result<Transformed<LogicalPlan>> {
+    let schema = plan.schema().clone();
+    // The calls of one window must keep equal keys, so those share a column.
+    let mut added: Vec<(Expr, String)> = Vec::new();
+    let mut project = |key: &mut Expr| {
+        if let Some((_, name)) = added.iter().find(|(known, _)| known == key) {
+            *key = ident(name);
+        } else if key.is_volatile() {
+            let name = names.next("__sort_key");
+            added.push((std::mem::replace(key, ident(&name)), name));
+        }
+    };
+    let input = match &mut plan {
+        LogicalPlan::Sort(sort) => {
+            sort.expr.iter_mut().for_each(|key| project(&mut key.expr));
+            &mut sort.input
+        }
+        LogicalPlan::Window(window) => {
+            for call in &mut window.window_expr {
+                let name = NamePreserver::new_for_projection().save(call);
+                window_keys(call).into_iter().for_each(&mut project);
+                *call = name.restore(std::mem::take(call));
+            }
+            &mut window.input
+        }
+        _ => return Ok(Transformed::no(plan)),
+    };
+    if added.is_empty() {
+        return Ok(Transformed::no(plan));
+    }
+
+    let mut wider = columns(input);
+    wider.extend(added.into_iter().map(|(key, name)| key.alias(name)));
+    *input = Arc::new(LogicalPlan::Projection(Projection::try_new(
+        wider,
+        input.clone(),
+    )?));
+    let own = schema.iter().map(Expr::from).collect();
+    let without_keys = Projection::try_new(own, Arc::new(plan.recompute_schema()?))?;
+    Ok(Transformed::yes(LogicalPlan::Projection(without_keys)))
+}
+
+fn window_keys(call: &mut Expr) -> Vec<&mut Expr> {
+    match call {
+        Expr::Alias(alias) => window_keys(&mut alias.expr),
+        Expr::WindowFunction(call) => {
+            let order = call.params.order_by.iter_mut().map(|key| &mut key.expr);
+            call.params.partition_by.iter_mut().chain(order).collect()
+        }
+        _ => Vec::new(),
+    }
+}
