@@ -34,10 +34,6 @@ QUERIES = {
     "nested sort": "select id from few order by s nulls first, id limit 4",
 }
 DIVIDED = {
-    "random order": """select arm, count(*)
-        from (select ntile(2) over (order by random()) arm from many) group by arm""",
-    "random partitions": """select round(sum(1e0 / size))::int
-        from (select count(*) over (partition by random() < 0.5) size from many)""",
     # Each third gives 1,000 rows, with a standard deviation of 18.
     "even sample": """select third, round(count(*) / 250.0)::int
         from (from many order by random() limit 3000) group by third""",
@@ -65,6 +61,20 @@ def test_answer_is_that_of_duckdb(tables: Tables, name: str) -> None:
 @pytest.mark.parametrize("name", DIVIDED)
 def test_answer_in_stages_is_that_of_duckdb(tables: Tables, name: str) -> None:
     assert tables.rows(DIVIDED[name], "", IN_STAGES) == tables.expected(DIVIDED[name])
+
+
+@pytest.mark.parametrize(
+    ("window", "total"),
+    [
+        ("ntile(2) over (order by {})", "sum(v)"),
+        ("count(*) over (partition by {} < 0.5)", "round(sum(1e0 / v))::int"),
+    ],
+)
+def test_random_key_of_a_window_is_drawn_once(tables: Tables, window: str, total: str) -> None:
+    query = f"select {total} from (select {window} v from {{}})"
+    # DuckDB takes a random key only as a column.
+    expected = tables.expected(query.format("r", "(select random() r from many)"))
+    assert tables.rows(query.format("random()", "many"), "", IN_STAGES) == expected
 
 
 @pytest.mark.parametrize("guard", ["n >= 0 and", "n > 0 or", "id > 0 and"])
