@@ -5,6 +5,7 @@ mod embedded;
 pub mod million;
 mod one_record;
 mod pages;
+mod schedules;
 mod shuffle;
 pub mod tasks;
 mod workers;
@@ -19,12 +20,13 @@ use crate::options::Options;
 type Row = (&'static str, fn(&Options));
 
 /// All rows.
-pub const ROWS: [Row; 7] = [
+pub const ROWS: [Row; 8] = [
     ("tasks", tasks::run),
     ("one-record", one_record::run),
     ("embedded", embedded::run),
     ("million", million::run),
     ("pages", pages::run),
+    ("schedules", schedules::run),
     ("workers", workers::run),
     ("shuffle", shuffle::run),
 ];
@@ -36,7 +38,8 @@ pub fn run(options: &Options) {
         let known = ROWS.iter().any(|(row, _)| row == name);
         assert!(
             known,
-            "no row `{name}`: tasks, one-record, embedded, million, pages, workers or shuffle"
+            "no row `{name}`: {}",
+            ROWS.map(|(row, _)| row).join(", ")
         );
     }
     for (name, row) in ROWS {
