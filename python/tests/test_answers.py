@@ -31,6 +31,7 @@ QUERIES = {
         from few group by rollup (n)""",
     "nested windows": """select id, rank() over (order by s desc nulls last),
         count(*) over (order by s), (max(s) over (order by id rows 1 preceding))['b'] from few""",
+    "nested any": "select id from few where l > any (select l from few where id = 2)",
     "nested sort": "select id from few order by s nulls first, id limit 4",
 }
 DIVIDED = {

@@ -29,6 +29,13 @@ QUERIES = {
         select id, (select max(id) from w) from w limit 3""": 1,
     """with w as (select grouping(stars) g, sum(id) // count(*) n from t group by rollup (stars))
         select x.n - y.n from w x join w y on x.g < y.g""": 1,
+    """with w as (select max(id) m from t)
+        select j, (select m from w where m > j) a, (select m from w) b from range(2) u(j)""": 1,
+    """with w as (select k, count(*) c, sum(100 // k) q from t group by k)
+        select q, (select sum(c) from w) from w where k > 0""": 2,
+    f"""with a as (select id, id{" + id" * 20} x from t),
+            w as (select id, x{" + id" * 20} v from a order by id desc limit 5)
+        select string_agg(id::text, '-') from w where v <= (select max(v) from w)""": 1,
     """with m as materialized (select id, k from t), w as (from m order by id desc limit 5)
         select string_agg(k::text, '-'), (select max(id) from w) from w""": 1,
     """select * from (select count(*) from (from range(3) limit 9) r) w

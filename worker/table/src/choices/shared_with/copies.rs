@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, Result};
-use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, MaterializedCtePlan};
 
 use super::filters::{self, FilteredColumns};
 use crate::choices::expressions::may_fail;
@@ -17,9 +17,9 @@ pub(super) struct Copies {
     pub(super) plan: LogicalPlan,
     pub(super) name: String,
     pub(super) picks_among_ties: bool,
-    /// Each reader has a filter that the optimizer would move to the scans of its copy.
-    pub(super) are_all_filtered: bool,
-    count: usize,
+    /// How many readers have a filter that the optimizer would move to the scans of their copy.
+    pub(super) filtered: usize,
+    pub(super) count: usize,
 }
 
 /// Returns the repeated parts that group, join or pick among ties, the largest first.
@@ -171,13 +171,13 @@ impl Search {
         match known.iter_mut().find(|copies| is_copy(plan, &copies.plan)) {
             Some(copies) => {
                 copies.count += 1;
-                copies.are_all_filtered &= is_filtered;
+                copies.filtered += usize::from(is_filtered);
             }
             None => known.push(Copies {
                 plan: plan.clone(),
                 name: name.to_owned(),
                 picks_among_ties: subtree.picks_among_ties,
-                are_all_filtered: is_filtered,
+                filtered: usize::from(is_filtered),
                 count: 1,
             }),
         }
@@ -187,6 +187,15 @@ impl Search {
 /// Returns true if the operator's output may depend on the order in which its rows arrive.
 fn picks_among_ties(plan: &LogicalPlan) -> bool {
     let calls = match plan {
+        // `share` has put this limit above a table of one row.
+        LogicalPlan::Limit(limit)
+            if matches!(
+                *limit.input,
+                LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(_))
+            ) =>
+        {
+            return false;
+        }
         LogicalPlan::Limit(_) | LogicalPlan::Distinct(Distinct::On(_)) => return true,
         LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
         LogicalPlan::Window(window) => &window.window_expr,

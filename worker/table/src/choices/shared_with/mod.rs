@@ -24,13 +24,14 @@ use std::sync::Arc;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::{
-    Aggregate, Expr, LogicalPlan, MaterializedCte, MaterializedCteId, MaterializedCtePlan,
-    MaterializedCteScan, Projection,
+    Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, MaterializedCte, MaterializedCteId,
+    MaterializedCtePlan, MaterializedCteScan, Projection,
 };
 
 use self::copies::{Copies, is_copy};
 pub(crate) use self::narrow::narrow_tables;
 pub(crate) use self::subqueries::SubqueriesInTurn;
+use super::expressions::may_fail;
 use super::{Chooser, Rule};
 use crate::trees::RewritePlan;
 
@@ -69,8 +70,9 @@ pub(crate) fn share_tables(
 }
 
 fn saves_work(copies: &Copies, chooser: &Chooser, optimize: Optimize<'_>) -> bool {
-    // One reader without a filter needs all rows anyway.
-    if copies.are_all_filtered {
+    // One reader without a filter needs all rows anyway. But it may not need a column that fails
+    // in the rows that another reader drops.
+    if copies.filtered == copies.count || copies.filtered > 0 && has_failing_column(&copies.plan) {
         return false;
     }
     let read_rows = read_rows(&copies.plan, chooser);
@@ -82,6 +84,21 @@ fn saves_work(copies: &Copies, chooser: &Chooser, optimize: Optimize<'_>) -> boo
         || matches!(copies.plan, LogicalPlan::SubqueryAlias(_))
             && optimize(copies.plan.clone())
                 .is_ok_and(|plan| chooser.estimate(&plan).rows() <= read_rows / REDUCTION_MIN)
+}
+
+fn has_failing_column(plan: &LogicalPlan) -> bool {
+    let columns: &[Expr] = match plan {
+        LogicalPlan::Projection(projection) => &projection.expr,
+        LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
+        LogicalPlan::Window(window) => &window.window_expr,
+        _ => &[],
+    };
+    plan.inputs().into_iter().any(|input| {
+        columns
+            .iter()
+            .any(|column| may_fail(column, input.schema()))
+            || has_failing_column(input)
+    })
 }
 
 fn read_rows(plan: &LogicalPlan, chooser: &Chooser) -> u64 {
@@ -116,7 +133,11 @@ fn share(plan: LogicalPlan, copies: &Copies) -> Result<LogicalPlan> {
     let body = Arc::new(LogicalPlan::Projection(Projection::try_new(columns, body)?));
     let id = MaterializedCteId::next();
     let scan = MaterializedCteScan::new(id, &copies.name, body.schema().clone());
-    let scan = LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan));
+    let mut scan = LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan));
+    // Some correlated subqueries are allowed only if they surely have one row.
+    if body.max_rows().is_some_and(|rows| rows <= 1) {
+        scan = LogicalPlanBuilder::new(scan).limit(0, Some(1))?.build()?;
+    }
 
     let replaced = plan.transform_down_with_subqueries(|plan| {
         Ok(if matches!(plan, LogicalPlan::RecursiveQuery(_)) {

@@ -76,8 +76,7 @@ impl AnalyzerRule for InheritOrder {
                     input.distinct_on(distinct.clone())
                 }
                 LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table))
-                    if !has_expression(&table.cte, Expr::is_volatile_node)?
-                        && may_want_order(&table.continuation)?
+                    if may_want_order(&table.continuation)?
                         && let Some(rows) = Ordered::from_plan(&table.cte, &search)? =>
                 {
                     rows.materialized(table)?

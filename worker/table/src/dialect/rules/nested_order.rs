@@ -71,7 +71,9 @@ impl AnalyzerRule for NestedOrder {
             let (schema, names) = (&merge_schema(&plan.inputs()), NamePreserver::new(&plan));
             let compared = plan.rewrite_expressions(|expr| {
                 let name = names.save(&expr);
-                let rewritten = expr.rewrite_up(|part| Ok(comparison(part, schema)))?;
+                let rewritten = expr.rewrite_up(|part| {
+                    comparison(part, schema).transform_data(|part| set_comparison(part, schema))
+                })?;
                 Ok(rewritten.update_data(|expr| name.restore(expr)))
             })?;
             compared.transform_data(|plan| operator(plan, schema))
@@ -105,6 +107,26 @@ fn comparison(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
         Conversion::FromKey(data_type).apply(&mut expr);
     }
     Transformed::yes(expr)
+}
+
+/// Rewrites `x > any (subquery)` and the like.
+fn set_comparison(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    if let Expr::SetComparison(set) = &mut expr
+        && !matches!(set.op, Operator::Eq | Operator::NotEq)
+        && nested_type(&set.expr, schema).is_some()
+    {
+        let rows = &mut set.subquery.subquery;
+        let mut keys = columns(rows);
+        for key in keys.iter_mut().chain([&mut *set.expr]) {
+            Conversion::ToKey.apply(key);
+        }
+        *rows = Arc::new(LogicalPlan::Projection(Projection::try_new(
+            keys,
+            rows.clone(),
+        )?));
+        return Ok(Transformed::yes(expr));
+    }
+    Ok(Transformed::no(expr))
 }
 
 fn operator(mut plan: LogicalPlan, schema: &DFSchema) -> Result<Transformed<LogicalPlan>> {
