@@ -1,5 +1,6 @@
-//! Makes the engine's errors.
+//! Makes the engine's errors, and reads DataFusion's.
 
+use datafusion::common::{DataFusionError, SchemaError};
 use vivat_engine::{EngineError, InputProblem};
 use vivat_mapreduce::ProgramError;
 
@@ -14,4 +15,14 @@ pub(crate) fn no_table(display: &str, detail: String) -> EngineError {
         display: display.to_owned(),
         problem: InputProblem::NoTable { detail },
     }
+}
+
+/// Returns the name of the column for lack of which a query has failed.
+pub(crate) fn unknown_column(error: &DataFusionError) -> Option<&str> {
+    if let DataFusionError::SchemaError(problem, _) = error.iter().next()?.find_root()
+        && let SchemaError::FieldNotFound { field, .. } = &**problem
+    {
+        return Some(&field.name);
+    }
+    None
 }

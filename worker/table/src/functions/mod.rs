@@ -10,6 +10,7 @@ mod regexp;
 pub(crate) mod replacements;
 pub(crate) mod self_sorting;
 pub(crate) mod strptime;
+pub(crate) mod summaries;
 pub(crate) mod whole;
 
 use std::collections::{HashMap, HashSet};
@@ -36,6 +37,9 @@ pub(crate) enum FunctionKind {
 /// Marks the argument of `sum` and `avg`. The planner of an aggregate does not know its type, but
 /// that of a scalar function does. It takes the marker away again.
 pub(crate) const ADDEND: &str = "vivat:addend";
+/// Marks an expression whose type is to be noted. See `dialect/growth/pins.rs`.
+pub(crate) const PIN: &str = "vivat:pin";
+const MARKERS: [&str; 2] = [ADDEND, PIN];
 
 /// DataFusion's planner knows these by itself.
 const OF_PLANNER: [&str; 3] = ["make_map", "unnest", "unnest_outer"];
@@ -59,7 +63,7 @@ pub(crate) static KINDS: LazyLock<HashMap<String, FunctionKind>> = LazyLock::new
     }
     for function in Defaults::default_scalar_functions()
         .into_iter()
-        .chain(own().filter(|function| function.name() != ADDEND))
+        .chain(own().filter(|function| !MARKERS.contains(&function.name())))
     {
         add(function.name(), function.aliases(), FunctionKind::Scalar);
     }
@@ -91,20 +95,22 @@ fn all_names(name: &str, aliases: &[String]) -> Vec<String> {
 
 /// Returns the functions that we add to a session.
 pub(crate) fn own() -> impl Iterator<Item = Arc<ScalarUDF>> {
-    let never_runs = Arc::new(|_: &[_]| internal_err!("a marker was left in the plan"));
-    let addend = create_udf(
-        ADDEND,
-        Vec::new(),
-        DataType::Null,
-        Volatility::Immutable,
-        never_runs,
-    );
+    let markers = MARKERS.map(|name| {
+        let never_runs = Arc::new(|_: &[_]| internal_err!("a marker was left in the plan"));
+        create_udf(
+            name,
+            Vec::new(),
+            DataType::Null,
+            Volatility::Immutable,
+            never_runs,
+        )
+    });
     json::functions()
         .into_iter()
         .chain(regexp::functions())
         .chain([regexp::split_function()])
         .chain(strptime::functions())
-        .chain([addend])
+        .chain(markers)
         .map(Arc::new)
 }
 

@@ -10,15 +10,20 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_plan::ExecutionPlan;
+
+use crate::dialect::growth::fences::FENCE;
 
 /// Returns true if an operator calls a volatile function, also one that a rule has added.
 pub(crate) fn has_volatile_call(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     plan.exists(|operator| {
         let mut is_found = false;
         operator.apply_expressions(&mut |expr| {
-            is_found |= is_volatile(expr);
+            is_found |= expr.exists(|part| {
+                let call = part.downcast_ref::<ScalarFunctionExpr>();
+                Ok(part.is_volatile_node() && call.is_none_or(|call| call.name() != FENCE))
+            })?;
             Ok(TreeNodeRecursion::Continue)
         })?;
         Ok(is_found)

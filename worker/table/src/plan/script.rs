@@ -132,6 +132,15 @@ impl Script {
             .is_some_and(|table| table.output.merge.is_some())
     }
 
+    /// Returns true if `--merge-on` names this column.
+    pub(crate) fn merges_on(&self, column: &str) -> bool {
+        self.table
+            .iter()
+            .filter_map(|table| table.output.merge.as_ref())
+            .flat_map(|merge| &merge.on)
+            .any(|key| key.to_lowercase() == column.to_lowercase())
+    }
+
     /// Returns true if the plan must read all records, to count the bad ones.
     pub(crate) fn counts_bad_records(&self) -> bool {
         let table = self.table.as_ref();

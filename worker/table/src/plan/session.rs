@@ -32,6 +32,7 @@ pub(crate) fn session(tuning: Tuning) -> Result<SessionContext> {
     for function in functions::frequencies::functions()
         .into_iter()
         .chain(functions::quantiles::functions())
+        .chain(functions::summaries::functions())
     {
         FunctionRegistry::register_udaf(&mut session, function)?;
     }

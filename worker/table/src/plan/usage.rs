@@ -8,6 +8,7 @@ use datafusion::logical_expr::{FetchType, LogicalPlan, SkipType};
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::optimizer::{OptimizerContext, OptimizerRule};
 
+use crate::dialect::growth::fences;
 use crate::lineage::input_name;
 use crate::source::Selection;
 
@@ -30,7 +31,8 @@ impl UsedColumns {
     }
 
     fn add(&mut self, plan: &LogicalPlan) -> Result<TreeNodeRecursion> {
-        let pruned = OptimizeProjections::new().rewrite(plan.clone(), &OptimizerContext::new())?;
+        let fenced = fences::add(plan.clone())?;
+        let pruned = OptimizeProjections::new().rewrite(fenced, &OptimizerContext::new())?;
         pruned.data.apply(|operator| {
             if let LogicalPlan::TableScan(scan) = operator
                 && let Some(table) = input_name(scan)

@@ -3,6 +3,9 @@
 //! SQL's `timestamp` counts nanoseconds, which Spark and others refuse in Parquet. All parts of a
 //! result need one type, so the plan decides and not the values. In doubt the nanoseconds stay.
 
+use std::cell::RefCell;
+use std::collections::HashSet;
+
 use chrono::Utc;
 use datafusion::arrow::compute::kernels::cast_utils::{
     string_to_datetime, string_to_time_nanoseconds,
@@ -11,6 +14,7 @@ use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast};
 
+use crate::dialect::growth::pins::pinned;
 use crate::lineage::{Origin, origin};
 use crate::types::contains;
 
@@ -50,10 +54,13 @@ const KEEPING: &[&str] = &[
     "to_timestamp",
 ];
 
+/// The columns that were looked at. A chain of `case` reaches each on exponentially many paths.
+type Visited = RefCell<HashSet<(*const LogicalPlan, usize)>>;
+
 /// What is known of the columns that an expression names.
 #[derive(Clone, Copy)]
 pub(crate) enum Input<'i> {
-    Plan(&'i LogicalPlan),
+    Plan(&'i LogicalPlan, &'i Visited),
     /// Only their types.
     Columns(&'i DFSchema),
 }
@@ -63,19 +70,26 @@ pub(super) fn fits_microseconds(plan: &LogicalPlan, column: usize) -> bool {
     contains(
         plan.schema().field(column).data_type(),
         DataType::is_temporal,
-    ) && column_fits(plan, column)
+    ) && column_fits(plan, column, &Visited::default())
 }
 
-fn column_fits(plan: &LogicalPlan, column: usize) -> bool {
+fn column_fits(plan: &LogicalPlan, column: usize, visited: &Visited) -> bool {
+    // The first column that does not fit ends the search.
+    if !visited
+        .borrow_mut()
+        .insert((std::ptr::from_ref(plan), column))
+    {
+        return true;
+    }
     match origin(plan, column) {
         Some(Origin::Scan(_)) => type_fits(plan.schema().field(column).data_type()),
-        Some(Origin::Expression(expr, input)) => fits(expr, Input::Plan(input)),
+        Some(Origin::Expression(expr, input)) => fits(expr, Input::Plan(input, visited)),
         Some(Origin::Literals(values)) => values
             .iter()
             .all(|value| fits(value, Input::Columns(&DFSchema::empty()))),
         Some(Origin::Columns(columns)) => columns
             .into_iter()
-            .all(|(input, column)| column_fits(input, column)),
+            .all(|(input, column)| column_fits(input, column, visited)),
         None => false,
     }
 }
@@ -94,7 +108,7 @@ fn type_fits(data_type: &DataType) -> bool {
 /// only the types of tables, casts and literals are trusted.
 pub(crate) fn fits(expr: &Expr, input: Input<'_>) -> bool {
     let schema = match input {
-        Input::Plan(plan) => plan.schema().as_ref(),
+        Input::Plan(plan, _) => plan.schema().as_ref(),
         Input::Columns(schema) => schema,
     };
     let keeps = |name: &str, arguments: &[Expr]| {
@@ -108,18 +122,18 @@ pub(crate) fn fits(expr: &Expr, input: Input<'_>) -> bool {
                 .all(|argument| (takes_integers && is_integer(argument)) || fits(argument, input))
     };
 
-    match expr {
+    match pinned(expr).unwrap_or(expr) {
         Expr::Alias(alias) => fits(&alias.expr, input),
         Expr::Column(column) => {
             schema
                 .maybe_index_of_column(column)
                 .is_some_and(|index| match input {
-                    Input::Plan(plan) => column_fits(plan, index),
+                    Input::Plan(plan, visited) => column_fits(plan, index, visited),
                     Input::Columns(_) => type_fits(schema.field(index).data_type()),
                 })
         }
         Expr::OuterReferenceColumn(field, _) => type_fits(field.data_type()),
-        Expr::ScalarSubquery(query) => column_fits(&query.subquery, 0),
+        Expr::ScalarSubquery(query) => column_fits(&query.subquery, 0, &Visited::default()),
         Expr::Literal(value, _) => literal_fits(value),
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
             type_fits(field.data_type()) || (field.data_type().is_temporal() && fits(expr, input))

@@ -4,9 +4,9 @@
 //! a type widens. So the load stops if the query would now make other rows of the earlier files.
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::utils::quote_identifier;
-use datafusion::common::DFSchema;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator};
 use vivat_engine::{EngineError, SourceReport};

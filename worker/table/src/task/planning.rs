@@ -165,7 +165,7 @@ impl Planner<'_> {
             check_skipped_total(&self.tables)?;
             self.cut()?;
             let has_retyped = self.retype_lists()?;
-            if self.check_lists_of_merge()? && !self.doubts.doubts_all {
+            if self.check_blanks_of_lists()? && !self.doubts.doubts_all {
                 // No scan looks for blanks, so the plan must see all values.
                 self.doubts.doubts_all = true;
                 continue;
@@ -280,13 +280,19 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Returns true if a merge reads a list as texts, and the known values have no blanks.
-    fn check_lists_of_merge(&self) -> Result<bool, EngineError> {
-        if self.script.merges()
+    /// Returns true if a removal reads a list as texts, and the known values have no blanks.
+    fn check_blanks_of_lists(&self) -> Result<bool, EngineError> {
+        if (self.script.merges() || self.script.operation() == Some(Operation::Delete))
             && let Some(logical) = self.logical()?
         {
-            return strict::check_blanks_of_lists(logical.query(), &self.tables)
-                .map_err(|error| self.runtime.error(&error));
+            let mut keys = self.target_columns()?.fields().to_vec();
+            keys.retain(|field| self.script.merges_on(field.name()));
+            return strict::check_blanks_of_lists(
+                logical.query(),
+                &Schema::new(keys),
+                &self.tables,
+            )
+            .map_err(|error| self.runtime.error(&error));
         }
         Ok(false)
     }

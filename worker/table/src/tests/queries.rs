@@ -287,7 +287,7 @@ fn statements_that_write_or_are_too_large_are_refused() {
         "nested too deeply",
     );
     files.refuses(
-        &format!("select {}1{}", "(".repeat(200), ")".repeat(200)),
+        &format!("select {}1{}", "(".repeat(400), ")".repeat(400)),
         "nested too deeply",
     );
     files.refuses(&format!("select 1{}", "+1".repeat(19_000)), "too long");

@@ -5,17 +5,20 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
+use datafusion::functions::expr_fn::nullif;
 use datafusion::logical_expr::binary::binary_numeric_coercion;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, LogicalPlan, Operator, Projection, Subquery, cast, lit, when,
+    BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, Projection, Subquery, cast, lit, when,
 };
 
 use super::operands::{Coercion, Scope};
 use super::table::{Place, is_null_word};
 use super::zones::is_utc;
 use super::{quotients, zones};
+use crate::dialect::growth::may_copy;
 use crate::dialect::plans::columns;
+use crate::functions::PIN;
 use crate::functions::whole::WHOLE;
 
 impl Coercion {
@@ -60,6 +63,15 @@ impl Coercion {
             }
             Expr::ScalarFunction(call) if call.name() == "nullif" => self.nullif(expr, scope),
             Expr::ScalarFunction(call) => self.call(call, scope),
+            // A pin follows the type of its expression.
+            Expr::TryCast(typed)
+                if let Expr::ScalarFunction(call) = &*typed.expr
+                    && call.name() == PIN =>
+            {
+                let data_type = typed.expr.get_type(scope.schema).unwrap_or(DataType::Null);
+                typed.field = Arc::new(typed.field.as_ref().clone().with_data_type(data_type));
+                Ok(())
+            }
             Expr::WindowFunction(call) => self.window(call, scope),
             _ => Ok(()),
         }
@@ -127,9 +139,18 @@ impl Coercion {
         };
         let mut is_equal = value.clone().eq(other.clone());
         self.call(call, scope)?;
-        let value = call.args[0].clone();
+        let (value, other) = (call.args[0].clone(), call.args[1].clone());
 
         let result = scope.data_type(expr);
+        if result.is_floating() && !may_copy(&value) && may_copy(&other) && !other.is_volatile() {
+            // A second call drops the zero of the other sign.
+            let zero = lit(ScalarValue::new_zero(&result)?);
+            let other = cast(other, result);
+            let opposite = when(other.clone().eq(zero), -other).end()?;
+            *expr = nullif(std::mem::take(expr), opposite);
+            self.has_changed = true;
+            return Ok(());
+        }
         if (result.is_floating() || matches!(result, DataType::Interval(_))) && !value.is_volatile()
         {
             self.expression(&mut is_equal, scope)?;

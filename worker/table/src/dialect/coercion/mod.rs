@@ -28,6 +28,7 @@ use self::operands::{Coercion, Scope};
 use self::table::Place;
 pub(crate) use self::table::{INTEGER_DIGITS, is_null_word};
 pub(crate) use self::zones::UTC;
+use super::growth::pins::pinned;
 
 /// Rewrites a finished plan. It must come before DataFusion's analyzer.
 pub(crate) fn coerce(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -89,6 +90,9 @@ pub(crate) fn coerce_number(expr: &mut Expr, schema: &DFSchema) -> Result<()> {
         schema,
         inputs: &[],
     };
+    if let Some(choice) = pinned(expr).filter(|_| scope.data_type(expr).is_string()) {
+        *expr = choice.clone();
+    }
     match expr {
         Expr::Alias(alias) => coerce_number(&mut alias.expr, schema),
         text if scope.data_type(text).is_string() => Coercion::default().expression(text, scope),

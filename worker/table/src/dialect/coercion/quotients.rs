@@ -10,6 +10,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, cast};
 
 use super::operands::Scope;
 use super::table::INTEGER_DIGITS;
+use crate::dialect::growth::pins::pinned;
 use crate::functions::whole::WHOLE;
 use crate::lineage::{Origin, origin};
 
@@ -39,7 +40,7 @@ fn is_integer(number: &Expr, scope: Scope<'_>) -> bool {
     }
 
     let all = |arguments: &[Expr]| arguments.iter().all(|argument| is_integer(argument, scope));
-    match number {
+    match pinned(number).unwrap_or(number) {
         Expr::Literal(..) => true,
         Expr::Alias(alias) => is_integer(&alias.expr, scope),
         Expr::Negative(operand) => is_integer(operand, scope),

@@ -7,6 +7,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, cast};
 
+use crate::dialect::growth::pins::pinned;
 use crate::lineage::{Origin, origin};
 
 /// The zone that columns of text get, too.
@@ -44,7 +45,7 @@ fn is_instant(time: &Expr, inputs: &[&LogicalPlan]) -> bool {
             .iter()
             .any(|argument| is_instant(argument, inputs))
     };
-    match time {
+    match pinned(time).unwrap_or(time) {
         Expr::Alias(alias) => is_instant(&alias.expr, inputs),
         Expr::Column(column) => inputs.iter().any(|input| {
             let index = input.schema().maybe_index_of_column(column);

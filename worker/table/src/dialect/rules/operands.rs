@@ -14,7 +14,8 @@ use datafusion::logical_expr::{
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
 use crate::dialect::coercion::{self, INTEGER_DIGITS};
-use crate::functions::{ADDEND, intervals, patterns, whole};
+use crate::dialect::growth::pins;
+use crate::functions::{ADDEND, PIN, intervals, patterns, whole};
 
 /// Holds every unsigned 64-bit integer.
 const SIGNED: DataType = DataType::Decimal128(INTEGER_DIGITS, 0);
@@ -98,6 +99,10 @@ impl ExprPlanner for OperandTypes {
         mut call: RawScalarExpr,
         schema: &DFSchema,
     ) -> Result<PlannerResult<RawScalarExpr>> {
+        if let Some(marked) = call.args.pop_if(|_| call.func.name() == PIN) {
+            return Ok(PlannerResult::Planned(pins::pin(marked, schema)));
+        }
+        call.args.iter_mut().try_for_each(pins::drop_long_names)?;
         if let Some(mut addend) = call.args.pop_if(|_| call.func.name() == ADDEND) {
             coercion::coerce_number(&mut addend, schema)?;
             return Ok(PlannerResult::Planned(match addend.get_type(schema) {

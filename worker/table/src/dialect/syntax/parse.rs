@@ -29,6 +29,8 @@ const STATEMENT_BYTES_MAX: usize = 40 << 10;
 const OPERATORS_MAX: usize = 5_000;
 /// Planning takes time with the square of an expression's depth.
 const DEPTH_MAX: usize = 300;
+/// The parser also counts the statement, and two levels for each subquery.
+const PARSER_DEPTH_MAX: usize = DEPTH_MAX + 50;
 
 /// One statement of a text, with what it names.
 #[derive(Debug, Clone)]
@@ -306,14 +308,16 @@ fn parse_one(all: &str, lines: &[&str], tokens: &[TokenWithSpan]) -> Result<Pars
         adapt(tokens)
     };
 
-    let mut parser =
-        Parser::new(&GenericDialect).with_tokens_with_locations(adapted.tokens.clone());
-    let too_deep = "the query is nested too deeply";
+    let mut parser = parser(adapted.tokens.clone());
+    let too_deep = format!(
+        "the query is nested too deeply: at most {DEPTH_MAX} operators in a row or calls within \
+         each other, and half as many subqueries. Compute a part in a `with`"
+    );
     let typed = parser
         .parse_statement()
         .and_then(|tree| parser.expect_token(&Token::EOF).map(|_| tree))
         .map_err(|error| match (error, foreign_syntax(tokens)) {
-            (ParserError::RecursionLimitExceeded, _) => refused(too_deep),
+            (ParserError::RecursionLimitExceeded, _) => refused(&too_deep),
             (_, Some((name, instead, place))) => {
                 Refusal::unsupported(name, instead).at(place).in_text(all)
             }
@@ -323,9 +327,7 @@ fn parse_one(all: &str, lines: &[&str], tokens: &[TokenWithSpan]) -> Result<Pars
             }
         })?;
     if walk::visit(&typed, &mut Depth(0)).is_break() {
-        return Err(refused(&format!(
-            "{too_deep}: at most {DEPTH_MAX} operators in a row"
-        )));
+        return Err(refused(&too_deep));
     }
 
     let placed = |refusal: Refusal| refusal.at(start).in_text(all);
@@ -346,6 +348,12 @@ fn parse_one(all: &str, lines: &[&str], tokens: &[TokenWithSpan]) -> Result<Pars
     })
 }
 
+fn parser(tokens: Vec<TokenWithSpan>) -> Parser<'static> {
+    Parser::new(&GenericDialect)
+        .with_recursion_limit(PARSER_DEPTH_MAX)
+        .with_tokens_with_locations(tokens)
+}
+
 /// The parser blames the beginning of a subquery for an error within it. This finds the error.
 fn error_in_subquery(tokens: &[TokenWithSpan]) -> Option<ParserError> {
     (0..tokens.len())
@@ -354,10 +362,7 @@ fn error_in_subquery(tokens: &[TokenWithSpan]) -> Option<ParserError> {
         .filter(|rest| begin_with(rest, "( select") || begin_with(rest, "( with"))
         .find_map(|rest| {
             let subquery = rest[..=closing_parenthesis(rest)?].to_vec();
-            Parser::new(&GenericDialect)
-                .with_tokens_with_locations(subquery)
-                .parse_query()
-                .err()
+            parser(subquery).parse_query().err()
         })
 }
 

@@ -13,6 +13,7 @@ use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::Scope;
 use super::operators::with_values;
+use crate::functions::summaries;
 use crate::source::TextTag;
 
 /// Aggregate and window functions that return one of their inputs, and those that take any text.
@@ -187,7 +188,7 @@ impl Scope<'_> {
             return self.choose(arguments.iter_mut().step_by(2).collect());
         }
         for argument in &mut *arguments {
-            if OF_TEXTS.contains(&name) {
+            if OF_TEXTS.contains(&name) || name.starts_with(summaries::PREFIX) {
                 self.by_text(argument);
             } else if let Some(key) = first_of_row(argument) {
                 self.by_value(key);

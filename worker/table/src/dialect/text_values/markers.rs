@@ -3,7 +3,9 @@
 use datafusion::functions::math;
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
 
+use crate::dialect::syntax::rewrite::build;
 use crate::dialect::walk;
+use crate::functions::PIN;
 
 /// Marks an expression whose operands decide together.
 pub(super) const MARKER: &str = "vivat:use";
@@ -24,21 +26,7 @@ pub(super) fn mark(tree: &mut ast::Statement) {
 
 fn wrap(expression: &mut ast::Expr, marker: &str) {
     if names_a_column(expression) {
-        let inner = std::mem::replace(expression, ast::Expr::value(ast::Value::Null));
-        *expression = ast::Expr::Function(ast::Function {
-            name: ast::Ident::new(marker).into(),
-            uses_odbc_syntax: false,
-            parameters: ast::FunctionArguments::None,
-            args: ast::FunctionArguments::List(ast::FunctionArgumentList {
-                duplicate_treatment: None,
-                args: vec![ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(inner))],
-                clauses: Vec::new(),
-            }),
-            within_group: Vec::new(),
-            filter: None,
-            null_treatment: None,
-            over: None,
-        });
+        build::wrap(expression, marker);
     }
 }
 
@@ -136,8 +124,8 @@ fn may_need_values(expression: &ast::Expr) -> bool {
         | ast::Expr::Case { .. }
         | ast::Expr::Array(_)
         | ast::Expr::Cast { .. }
-        | ast::Expr::AtTimeZone { .. }
-        | ast::Expr::Function(_) => true,
+        | ast::Expr::AtTimeZone { .. } => true,
+        ast::Expr::Function(call) => build::function_name(call) != PIN,
         _ => false,
     }
 }

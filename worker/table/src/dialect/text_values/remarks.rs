@@ -6,6 +6,7 @@ use vivat_engine::scalar::UNITS;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::Scope;
+use crate::dialect::growth::pins::pinned;
 use crate::source::json_remark;
 
 /// The results of these functions have the unit of their first argument.
@@ -47,7 +48,7 @@ impl Scope<'_> {
     }
 
     fn unit(&self, operand: &Expr) -> Option<Unit> {
-        let (function, arguments) = match operand {
+        let (function, arguments) = match pinned(operand).unwrap_or(operand) {
             Expr::Literal(value, _) => {
                 let symbol = value
                     .try_as_str()??

@@ -1,8 +1,8 @@
 //! Builds syntax trees from templates of SQL, in which `$1`, `$2` and so on stand for expressions.
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Query, TableAlias,
-    Value, VisitMut,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident,
+    Query, TableAlias, Value, VisitMut,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -42,6 +42,25 @@ pub(in crate::dialect::syntax) fn call(function: &str, arguments: &[Expr]) -> Ex
         &format!("{function}({})", numbers.join(", ")),
         &arguments.iter().collect::<Vec<_>>(),
     )
+}
+
+/// Wraps an expression in the call of a marker function.
+pub(in crate::dialect) fn wrap(expression: &mut Expr, marker: &str) {
+    let inner = std::mem::replace(expression, Expr::value(Value::Null));
+    *expression = Expr::Function(Function {
+        name: Ident::new(marker).into(),
+        uses_odbc_syntax: false,
+        parameters: FunctionArguments::None,
+        args: FunctionArguments::List(FunctionArgumentList {
+            duplicate_treatment: None,
+            args: vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(inner))],
+            clauses: Vec::new(),
+        }),
+        within_group: Vec::new(),
+        filter: None,
+        null_treatment: None,
+        over: None,
+    });
 }
 
 /// Lets an aggregate take only the rows that also pass this condition.
@@ -105,7 +124,7 @@ pub(in crate::dialect::syntax) fn as_text(expr: &Expr) -> Option<&str> {
 }
 
 /// Returns the name of a function in lower case.
-pub(in crate::dialect::syntax) fn function_name(call: &Function) -> String {
+pub(in crate::dialect) fn function_name(call: &Function) -> String {
     call.name
         .to_string()
         .trim_matches(['"', '`'])

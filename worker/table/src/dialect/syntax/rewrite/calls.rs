@@ -222,11 +222,7 @@ fn argument(argument: &mut FunctionArg, function: &str) -> Result {
     }) = argument;
     match arg {
         FunctionArgExpr::Expr(expr) if ["avg", "sum"].contains(&function) => {
-            let mut marked = build::expr("marker($1)", &[expr]);
-            if let Expr::Function(marker) = &mut marked {
-                marker.name = Ident::new(ADDEND).into();
-            }
-            *expr = marked;
+            build::wrap(expr, ADDEND);
             Ok(())
         }
         FunctionArgExpr::Expr(_) | FunctionArgExpr::Wildcard => Ok(()),

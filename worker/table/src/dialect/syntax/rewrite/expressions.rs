@@ -19,9 +19,11 @@ pub(super) fn expression(expr: &mut Expr, added_nodes: &mut usize) -> Result {
     if let Some(rewritten) = replacement(expr)? {
         *added_nodes += build::count_nodes(&rewritten).saturating_sub(build::count_nodes(expr));
         if *added_nodes > build::ADDED_NODES_MAX {
-            return Err(Refusal::new(
-                "the calls are nested too deeply: compute a part in a subquery",
-            ));
+            return Err(Refusal::new(format!(
+                "the calls are nested too deeply: they repeat their arguments beyond the limit of \
+                 {} terms. Compute a part in a subquery",
+                build::ADDED_NODES_MAX
+            )));
         }
         *expr = rewritten;
     }

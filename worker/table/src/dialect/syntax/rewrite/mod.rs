@@ -6,7 +6,8 @@
 //!
 //! That pass needs no table, so clients run it too. `scopes` follows when the columns are known.
 
-pub(super) mod build;
+mod aliases;
+pub(in crate::dialect) mod build;
 mod calls;
 mod expressions;
 mod from;

@@ -5,18 +5,18 @@
 //! where one of these rewrites may apply.
 
 use std::cell::{Cell, LazyCell};
-use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::Fields;
-use datafusion::common::{DFSchemaRef, DataFusionError, Result};
+use datafusion::common::{DFSchemaRef, DataFusionError, Result, plan_err};
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, Cte, Expr, Ident, OrderBy, OrderByKind, Query, Select, SelectItem, SetExpr,
+    AccessExpr, Cte, Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Query, Select, SetExpr,
     Statement, TableFactor, TableWithJoins, VisitMut, With,
 };
 
+use super::aliases::{Aliases, COPIED_NODES_MAX};
 use super::summarize::{SUMMARIZED, summarize};
-use super::{build, shadowed, using, volatile};
+use super::{build, naming, shadowed, using};
 use crate::dialect::walk::{self, VisitorMut};
 
 /// Returns the columns of a query.
@@ -176,7 +176,7 @@ impl Scopes<'_> {
         let is_column = |name: &str| self.may_have_column(typed, name);
         let mut sorted = shadowed::select_sort_keys(query, &is_column)?;
         if let (SetExpr::Select(select), 0) = (sorted.body.as_mut(), self.open_expressions) {
-            self.inline_aliases(select);
+            self.resolve_aliases(select).ok()?;
         }
 
         // If the column cannot stand there, as in `sum(x) as x ... order by abs(x)`, the name means
@@ -222,10 +222,11 @@ impl Scopes<'_> {
                 };
                 using::rewrite(select, order_by, &describe)?;
                 if self.open_expressions == 0 {
-                    self.inline_aliases(select);
+                    self.resolve_aliases(select)?;
                 } else {
                     self.qualify_lateral_names(&mut select.from);
                 }
+                naming::hide_grouped_numbers(select);
                 Ok(())
             }
             SetExpr::SetOperation { left, right, .. } => {
@@ -263,32 +264,46 @@ impl Scopes<'_> {
     }
 
     /// Rewrites `select a + 1 as b, b * 2 where b > 0`. A column of that name wins.
-    fn inline_aliases(&self, select: &mut Select) {
-        let columns = LazyCell::new(|| self.columns_of_tables(select.from.clone()));
-        let meaning = |aliases: &HashMap<String, Expr>, name: &Ident| {
-            let aliased = aliases.get(&name.value)?;
-            let is_column = columns
+    fn resolve_aliases(&self, select: &mut Select) -> Result<()> {
+        let columns = LazyCell::new(|| self.columns_of_tables(select.from.clone()).ok());
+        let is_column = |name: &str| {
+            columns
                 .as_ref()
-                .ok()?
-                .has_column_with_unqualified_name(&name.value);
-            if is_column {
-                return None;
-            }
-            self.added_nodes
-                .update(|nodes| nodes + build::count_nodes(aliased));
-            (self.added_nodes.get() <= build::ADDED_NODES_MAX).then(|| aliased.clone())
+                .is_none_or(|columns| columns.has_column_with_unqualified_name(name))
         };
+        let nodes_max = build::ADDED_NODES_MAX - self.added_nodes.get();
+        let (mut items, mut condition) = (select.projection.clone(), select.selection.clone());
+        let nodes = Aliases::new(&is_column, nodes_max).inline(&mut items, &mut condition);
 
-        let mut aliases = HashMap::new();
-        for item in &mut select.projection {
-            replace_names(item, &|name| meaning(&aliases, name));
-            if let SelectItem::ExprWithAlias { expr, alias } = item
-                && !volatile::calls_volatile(expr)
-            {
-                aliases.insert(alias.value.clone(), expr.clone());
+        if nodes > COPIED_NODES_MAX.min(nodes_max) {
+            let mut layered = select.clone();
+            let fewer = Aliases::new(&is_column, nodes_max).compute_once(&mut layered);
+            // If copies are no way out, DataFusion shall report the query's own mistake.
+            let is_grouped = select.group_by != GroupByExpr::Expressions(Vec::new(), Vec::new());
+            let is_only_way = nodes > nodes_max && !is_grouped;
+            if fewer < nodes && fewer <= nodes_max && (is_only_way || self.is_valid(&layered)) {
+                self.added_nodes.update(|added| added + fewer);
+                *select = layered;
+                return Ok(());
             }
         }
-        replace_names(&mut select.selection, &|name| meaning(&aliases, name));
+        if nodes > nodes_max {
+            return plan_err!(
+                "the items of `select` repeat earlier items beyond the limit of {} terms: compute \
+                 groups and windows in a subquery",
+                build::ADDED_NODES_MAX
+            );
+        }
+        self.added_nodes.update(|added| added + nodes);
+        select.projection = items;
+        select.selection = condition;
+        Ok(())
+    }
+
+    fn is_valid(&self, select: &Select) -> bool {
+        let mut trial = build::query("select 1", &[]);
+        *trial.body = SetExpr::Select(Box::new(select.clone()));
+        self.columns_of(trial).is_ok()
     }
 }
 

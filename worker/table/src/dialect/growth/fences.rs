@@ -1,0 +1,247 @@
+//! Stops a filter at a column whose expression, with all that it is computed from, is too large.
+//!
+//! ```text
+//! Filter: x > 0                      Filter: x > 0
+//!   Projection: x + x as x     =>      Projection: fence(x + x, x) as x
+//!     Projection: x + x as x             Projection: x + x as x
+//!       ...                                ...
+//! ```
+//!
+//! Filters on other columns still pass. A fence claims to be volatile, because both of DataFusion's
+//! optimizers then leave it where it is.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, FieldRef};
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::{
+    Aggregate, ColumnarValue, Expr, FetchType, LogicalPlan, Projection, ReturnFieldArgs,
+    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SkipType, Volatility, ident,
+};
+use datafusion::optimizer::eliminate_outer_join::EliminateOuterJoin;
+use datafusion::optimizer::push_down_limit::PushDownLimit;
+use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+
+use super::{HEIGHT_MAX, INLINED_NODES_MAX, operands, weight};
+use crate::lineage::{Origin, origin};
+use crate::trees::RewritePlan;
+
+pub(crate) const FENCE: &str = "fence";
+
+pub(crate) fn add(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let fenced = plan.rewrite_up_with_subqueries(|mut operator| {
+        if let LogicalPlan::Projection(projection) = &mut operator {
+            fence_items(projection)?;
+        }
+        Ok(Transformed::yes(operator))
+    });
+    Ok(fenced?.data)
+}
+
+fn fence_items(projection: &mut Projection) -> Result<()> {
+    let (mut fenced, mut computes_others) = (Vec::new(), false);
+    for item in &mut projection.expr {
+        // A later step can use a computed item only after some projection has named it.
+        let Expr::Alias(alias) = item else {
+            computes_others |= item.try_as_col().is_none();
+            continue;
+        };
+        let expr = &mut *alias.expr;
+        let is_computed = expr.try_as_col().is_none();
+        if Size::from_expr(expr, &projection.input).is_too_large() {
+            *expr = fence(expr);
+            fenced.push(expr);
+        } else {
+            computes_others |= is_computed;
+        }
+    }
+    if fenced.is_empty() || !computes_others {
+        return Ok(());
+    }
+
+    // The filter may guard another item, like `1 / n`. So it must stop below that one.
+    let mut columns = projection.input.schema().columns();
+    columns.retain(|column| column.name != Aggregate::INTERNAL_GROUPING_ID);
+    let mut below: Vec<Expr> = columns.into_iter().map(Expr::Column).collect();
+    for expr in fenced {
+        let name = format!("vivat:fenced {}", below.len());
+        below.push(std::mem::replace(expr, ident(&name)).alias(name));
+    }
+    let below = Projection::try_new(below, projection.input.clone())?;
+    projection.input = Arc::new(LogicalPlan::Projection(below));
+    Ok(())
+}
+
+/// The call names the expression's columns once more. DataFusion merges two projections into a
+/// higher one unless a computed column is used twice.
+fn fence(expr: &Expr) -> Expr {
+    let columns = BTreeSet::from_iter(expr.column_refs());
+    let mut arguments = vec![expr.clone()];
+    arguments.extend(columns.into_iter().cloned().map(Expr::Column));
+    ScalarUDF::from(Fence(Signature::variadic_any(Volatility::Volatile))).call(arguments)
+}
+
+fn is_fence(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if call.name() == FENCE)
+}
+
+type Rule = Arc<dyn OptimizerRule + Send + Sync>;
+
+/// Two rules carry a filter or a sort key through all projections in search of a join, also through
+/// volatile ones. This lets them skip the filters and sorts that would pass a fence.
+pub(in crate::dialect) fn guard(rule: Rule) -> Rule {
+    if rule.name() == EliminateOuterJoin::new().name() || rule.name() == PushDownLimit::new().name()
+    {
+        Arc::new(Guarded(rule))
+    } else {
+        rule
+    }
+}
+
+#[derive(Debug)]
+struct Guarded(Rule);
+
+impl OptimizerRule for Guarded {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.0.apply_order()
+    }
+
+    fn rewrite(
+        &self,
+        mut plan: LogicalPlan,
+        config: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
+        if !is_above_fence(&plan)? {
+            return self.0.rewrite(plan, config);
+        }
+        // A sort must still learn how many rows are wanted.
+        if let LogicalPlan::Limit(limit) = &mut plan
+            && let SkipType::Literal(skipped) = limit.get_skip_type()?
+            && let FetchType::Literal(Some(fetched)) = limit.get_fetch_type()?
+            && let LogicalPlan::Sort(sort) = Arc::make_mut(&mut limit.input)
+            && sort.fetch.is_none()
+        {
+            sort.fetch = Some(skipped.saturating_add(fetched));
+            return Ok(Transformed::yes(plan));
+        }
+        Ok(Transformed::no(plan))
+    }
+}
+
+fn is_above_fence(plan: &LogicalPlan) -> Result<bool> {
+    match plan {
+        LogicalPlan::Filter(filter) => is_fenced(&filter.input),
+        LogicalPlan::Sort(sort) => is_fenced(&sort.input),
+        LogicalPlan::Limit(limit) => is_above_fence(&limit.input),
+        _ => Ok(false),
+    }
+}
+
+/// Returns true if a plan ends with projections of which one has a fence.
+fn is_fenced(plan: &LogicalPlan) -> Result<bool> {
+    match plan {
+        LogicalPlan::SubqueryAlias(alias) => is_fenced(&alias.input),
+        LogicalPlan::Projection(projection) => {
+            for item in &projection.expr {
+                if item.exists(|part| Ok(is_fence(part)))? {
+                    return Ok(true);
+                }
+            }
+            is_fenced(&projection.input)
+        }
+        _ => Ok(false),
+    }
+}
+
+/// The size of an expression after a filter has carried it down to the next fences or scans.
+#[derive(Default, Clone, Copy)]
+struct Size {
+    height: usize,
+    own_nodes: usize,
+    inlined_nodes: usize,
+}
+
+impl Size {
+    fn from_expr(expr: &Expr, input: &LogicalPlan) -> Self {
+        match expr {
+            Expr::Alias(alias) => Self::from_expr(&alias.expr, input),
+            Expr::Column(column) => input
+                .schema()
+                .maybe_index_of_column(column)
+                .map_or_else(Self::default, |index| Self::from_column(input, index)),
+            _ if is_fence(expr) => Self::default(),
+            Expr::AggregateFunction(_) | Expr::WindowFunction(_) => Self::default(),
+            _ => {
+                let mut size = Self::default();
+                for operand in operands(expr) {
+                    let operand = Self::from_expr(operand, input);
+                    size.height = size.height.max(operand.height);
+                    size.own_nodes += operand.own_nodes + 1;
+                    size.inlined_nodes += operand.inlined_nodes;
+                }
+                size.height += weight(expr);
+                size
+            }
+        }
+    }
+
+    fn from_column(plan: &LogicalPlan, column: usize) -> Self {
+        let sources = match origin(plan, column) {
+            Some(Origin::Expression(expr, input)) => vec![Self::from_expr(expr, input)],
+            Some(Origin::Columns(columns)) => columns
+                .into_iter()
+                .map(|(input, column)| Self::from_column(input, column))
+                .collect(),
+            Some(Origin::Scan(_) | Origin::Literals(_)) | None => Vec::new(),
+        };
+        // Each input of a union gets a filter of its own.
+        let mut size = Self::default();
+        for source in sources {
+            size.height = size.height.max(source.height);
+            size.inlined_nodes = size
+                .inlined_nodes
+                .max(source.own_nodes + source.inlined_nodes);
+        }
+        size
+    }
+
+    fn is_too_large(self) -> bool {
+        self.inlined_nodes > INLINED_NODES_MAX
+            || (self.inlined_nodes > 0 && self.height > HEIGHT_MAX)
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Fence(Signature);
+
+impl ScalarUDFImpl for Fence {
+    fn name(&self) -> &str {
+        FENCE
+    }
+
+    fn schema_name(&self, arguments: &[Expr]) -> Result<String> {
+        Ok(arguments[0].schema_name().to_string())
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.0
+    }
+
+    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
+        Ok(given[0].clone())
+    }
+
+    fn return_field_from_args(&self, call: ReturnFieldArgs<'_>) -> Result<FieldRef> {
+        Ok(call.arg_fields[0].clone())
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        Ok(call.args[0].clone())
+    }
+}
