@@ -104,9 +104,25 @@ def test_intervals_may_come_from_any_table(tables: Tables, rules: str) -> None:
     assert tables.rows(query, rules) == tables.expected(query)
 
 
+@pytest.mark.parametrize("flags", [[], [IN_STAGES]])
+def test_join_with_equalities_keeps_its_rows(tables: Tables, flags: list[str]) -> None:
+    condition = "a.m % 2 = b.m % 2 and left(a.s, 2) = left(b.s, 2) and a.d between b.d and b.e"
+    # The cast fails only in rows that have no partner.
+    guarded = "a.id % 2 = b.id * 0 and (case when a.id % 2 = 0 then '3' else a.s end)::int < b.n"
+    query = united([*(kind.format(condition) for kind in KINDS), KINDS[0].format(guarded)])
+    expected = tables.expected(query.replace("else a.s", ""))
+    assert tables.rows(query, ALWAYS, *flags) == expected
+
+
+def test_join_with_an_equality_gets_an_index_only_if_its_keys_repeat(tables: Tables) -> None:
+    query = "explain analyze select count(*) from a join b on {} and a.n between b.n and b.m"
+    assert "indexed_rows=90" in tables.run(query.format("a.id % 2 = b.id % 2"), "")
+    assert "indexed_rows" not in tables.run(query.format("a.id = b.id"), "")
+
+
 def test_small_range_is_the_side_that_all_tasks_read(tables: Tables) -> None:
     query = "explain select count(i) from a left join range(20) r(i) on n between i and i + 1"
     plan = tables.run(query, ALWAYS)
-    assert "RangeJoinExec: join_type=Right" in plan
+    assert "RangeJoinExec: bounds=2, else NestedLoopJoinExec: join_type=Right" in plan
     assert "range-index: r is the smaller side, about 20 rows" in plan
-    assert "NestedLoopJoinExec: join_type=Left" in tables.run(query, "range-index=off")
+    assert "RangeJoinExec" not in tables.run(query, "range-index=off")

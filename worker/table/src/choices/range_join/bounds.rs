@@ -35,6 +35,8 @@ pub(super) struct Condition {
     pub(super) bounds: Vec<Bound>,
     /// What a pair within the bounds must still pass.
     pub(super) residual: Option<ExprRef>,
+    /// The join is [keyed](super::keyed). The residual is then the whole condition.
+    pub(super) has_equalities: bool,
 }
 
 impl Condition {
@@ -57,6 +59,7 @@ impl Condition {
             filter: filter.clone(),
             bounds,
             residual: conjunction_opt(residual),
+            has_equalities: false,
         })
     }
 }

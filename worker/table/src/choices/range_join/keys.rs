@@ -9,6 +9,8 @@ use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int64T
 use datafusion::common::Result;
 use datafusion::common::cast::as_boolean_array;
 use datafusion::common::float_semantics::normalize_floats;
+use datafusion::common::hash_utils::{RandomState, create_hashes};
+use datafusion::physical_expr::expressions::Column;
 
 use super::ExprRef;
 use super::bounds::DEPTH_MAX;
@@ -18,7 +20,7 @@ pub(super) type Key = i128;
 /// The key of a null. It matches only a row that is exempt.
 pub(super) const NULL: Key = Key::MAX;
 /// The key of a row to which the bound does not apply. It matches even a null.
-const EXEMPT: Key = -NULL;
+pub(super) const EXEMPT: Key = -NULL;
 /// Arithmetic with larger numbers may overflow a `float`.
 const MAGNITUDE_MAX: f64 = 1e30;
 /// More than an underflow can lose.
@@ -43,6 +45,8 @@ pub(super) enum Value {
     },
     /// The key has the order of this sum, which is rounded down.
     Sum(Vec<Term>),
+    /// The key is `sign` times the hash of the columns.
+    Hashed { columns: Vec<ExprRef>, sign: Key },
 }
 
 #[derive(Debug, Clone)]
@@ -63,6 +67,14 @@ impl Operand {
         matches!(self.value, Value::Compared { is_exact: true, .. })
     }
 
+    pub(super) fn is_computed(&self) -> bool {
+        match &self.value {
+            Value::Compared { expr, .. } => !expr.is::<Column>(),
+            Value::Sum(_) => true,
+            Value::Hashed { .. } => false,
+        }
+    }
+
     pub(super) fn keys(&self, rows: &RecordBatch) -> Result<Vec<Key>> {
         let mut keys = match &self.value {
             Value::Compared {
@@ -78,6 +90,7 @@ impl Operand {
                 keys
             }
             Value::Sum(terms) => keys_of_sum(terms, rows)?,
+            Value::Hashed { columns, sign } => hashed_keys(columns, *sign, rows)?,
         };
         for exemption in &self.exemptions {
             let passed = evaluate(exemption, rows)?;
@@ -126,6 +139,20 @@ fn mark_nulls(keys: &mut [Key], values: &ArrayRef) {
             keys[row] = NULL;
         }
     }
+}
+
+pub(super) fn hashed_keys(columns: &[ExprRef], sign: Key, rows: &RecordBatch) -> Result<Vec<Key>> {
+    let columns = columns
+        .iter()
+        .map(|column| evaluate(column, rows))
+        .collect::<Result<Vec<_>>>()?;
+    let mut hashes = vec![0_u64; rows.num_rows()];
+    create_hashes(&columns, &RandomState::default(), &mut hashes)?;
+    let mut keys: Vec<Key> = hashes.iter().map(|hash| sign * Key::from(*hash)).collect();
+    for values in &columns {
+        mark_nulls(&mut keys, values);
+    }
+    Ok(keys)
 }
 
 fn ordered_keys(values: &ArrayRef) -> Result<Vec<Key>> {

@@ -5,13 +5,15 @@
 //! ```
 //!
 //! `bounds` finds the inequalities of the condition, `keys` turns their operands into integers,
-//! and `index` searches those. `sides` reads the inputs, and `probe` makes the result.
+//! and `index` searches those. `sides` reads the inputs, and `probe` makes the result. `keyed`
+//! extends this to joins that also have equalities.
 //!
 //! A hash join over bins would need no operator. But it needs a width that suits all intervals,
 //! and serves neither open ends nor a single inequality.
 
 mod bounds;
 mod index;
+mod keyed;
 mod keys;
 mod probe;
 mod sides;
@@ -19,13 +21,15 @@ mod sides;
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinType, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+use datafusion::logical_expr::{Expr, LogicalPlan, Operator, Projection};
 use datafusion::physical_expr::AcrossPartitions;
 use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 use datafusion::physical_plan::joins::NestedLoopJoinExec;
+use datafusion::physical_plan::joins::utils::{ColumnIndex, build_join_schema};
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, EmptyRecordBatchStream, ExecutionPlan, Partitioning,
@@ -34,8 +38,8 @@ use datafusion::physical_plan::{
 use futures_util::{TryStreamExt, stream};
 
 use self::bounds::Condition;
+pub(crate) use self::keyed::with_optional_index;
 use super::{Chooser, Rule, label};
-use crate::dialect::rules::joins::estimated_rows;
 use crate::trees::{RewritePlan, RewriteTree};
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -49,7 +53,7 @@ const LOOPED_ROWS_MAX: usize = 8;
 /// A left side of fewer rows costs little to broadcast.
 const SWAPPED_ROWS_MIN: u64 = 10_000;
 
-/// Makes the smaller side of each join without keys its left one, which all tasks read. DataFusion
+/// Makes the smaller side of each range join its left one, which all tasks read. DataFusion
 /// does so only if it knows both sizes, and it knows none of `range()` or `unnest`.
 pub(crate) fn broadcast_smaller_side(plan: LogicalPlan, chooser: &Chooser) -> Result<LogicalPlan> {
     if !chooser.is_on(Rule::RangeIndex) {
@@ -59,17 +63,23 @@ pub(crate) fn broadcast_smaller_side(plan: LogicalPlan, chooser: &Chooser) -> Re
         let LogicalPlan::Join(join) = &plan else {
             return Ok(Transformed::no(plan));
         };
-        let has_mark = matches!(join.join_type, JoinType::LeftMark | JoinType::RightMark);
-        if !join.on.is_empty() || join.filter.is_none() || join.null_aware || has_mark {
+        if !join.on.is_empty() || !join.filter.as_ref().is_some_and(has_inequality) {
             return Ok(Transformed::no(plan));
         }
         let [left, right] = [&join.left, &join.right].map(|side| chooser.estimate(side).rows());
-        if left / 2 <= right || !chooser.accepts(Rule::RangeIndex, left >= SWAPPED_ROWS_MIN) {
+        let smaller = if left <= right {
+            &join.left
+        } else {
+            &join.right
+        };
+        let what = format!("{} is the smaller side", label(smaller));
+        chooser.note(Rule::RangeIndex, &what, left.min(right));
+
+        let has_mark = matches!(join.join_type, JoinType::LeftMark | JoinType::RightMark);
+        let may_swap = right < left / 2 && !has_mark && !join.null_aware;
+        if !may_swap || !chooser.accepts(Rule::RangeIndex, left >= SWAPPED_ROWS_MIN) {
             return Ok(Transformed::no(plan));
         }
-        let what = format!("{} is the smaller side", label(&join.right));
-        chooser.note(Rule::RangeIndex, &what, right);
-
         let columns = join.schema.iter().map(Expr::from).collect();
         let mut join = join.clone();
         std::mem::swap(&mut join.left, &mut join.right);
@@ -81,26 +91,29 @@ pub(crate) fn broadcast_smaller_side(plan: LogicalPlan, chooser: &Chooser) -> Re
     Ok(swapped?.data)
 }
 
+fn has_inequality(condition: &Expr) -> bool {
+    let inequalities = [Operator::Lt, Operator::LtEq, Operator::Gt, Operator::GtEq];
+    condition
+        .exists(|expr| {
+            Ok(matches!(expr, Expr::BinaryExpr(both) if inequalities.contains(&both.op)))
+        })
+        .unwrap_or(false)
+}
+
 /// Replaces each nested loop whose condition has an inequality between its sides.
 pub(crate) fn replace_nested_loops(plan: Plan, chooser: &Chooser) -> Result<Plan> {
     if !chooser.is_on(Rule::RangeIndex) {
         return Ok(plan);
     }
     let replaced = plan.rewrite_up(|plan| {
-        let filter = nested_loop(&plan).and_then(NestedLoopJoinExec::filter);
-        let Some(condition) = filter.and_then(Condition::from_filter) else {
-            return Ok(Transformed::no(plan));
-        };
-        if let Some(rows) = estimated_rows(plan.children()[LEFT]) {
-            let what = "a join searches an index of its smaller side";
-            chooser.note(Rule::RangeIndex, what, rows);
+        if let Some(join) = nested_loop(&plan)
+            && let Some(condition) = join.filter().and_then(Condition::from_filter)
+        {
+            let kind = (*join.join_type(), join.projection().as_deref());
+            let join: Plan = Arc::new(RangeJoinExec::new(&plan, kind, condition, chooser));
+            return Ok(Transformed::yes(join));
         }
-        let join: Plan = Arc::new(RangeJoinExec {
-            replaced: plan,
-            condition: Arc::new(condition),
-            always_indexes: chooser.accepts(Rule::RangeIndex, false),
-        });
-        Ok(Transformed::yes(join))
+        Ok(Transformed::no(plan))
     });
     Ok(replaced?.data)
 }
@@ -108,7 +121,7 @@ pub(crate) fn replace_nested_loops(plan: Plan, chooser: &Chooser) -> Result<Plan
 /// Returns the operator if it is a nested loop, or the nested loop that it has replaced.
 pub(crate) fn nested_loop(plan: &Plan) -> Option<&NestedLoopJoinExec> {
     match plan.downcast_ref::<RangeJoinExec>() {
-        Some(join) => Some(join.nested_loop()),
+        Some(join) => join.replaced.downcast_ref(),
         None => plan.downcast_ref(),
     }
 }
@@ -120,18 +133,40 @@ struct RangeJoinExec {
     condition: Arc<Condition>,
     /// Even a few rows get an index, so that tests reach it.
     always_indexes: bool,
+    join_type: JoinType,
+    /// Where each column of the result comes from.
+    columns: Vec<ColumnIndex>,
+    metrics: ExecutionPlanMetricsSet,
 }
 
 impl RangeJoinExec {
-    fn nested_loop(&self) -> &NestedLoopJoinExec {
-        self.replaced
-            .downcast_ref()
-            .expect("only nested loops are replaced")
+    fn new(
+        replaced: &Plan,
+        (join_type, projection): (JoinType, Option<&[usize]>),
+        condition: Condition,
+        chooser: &Chooser,
+    ) -> Self {
+        let [left, right] = [LEFT, RIGHT].map(|side| replaced.children()[side].schema());
+        let (_, mut columns) = build_join_schema(&left, &right, &join_type);
+        if let Some(kept) = projection {
+            columns = kept.iter().map(|column| columns[*column].clone()).collect();
+        }
+        Self {
+            replaced: replaced.clone(),
+            condition: Arc::new(condition),
+            always_indexes: chooser.accepts(Rule::RangeIndex, false),
+            join_type,
+            columns,
+            metrics: ExecutionPlanMetricsSet::new(),
+        }
     }
 
-    fn nested_loop_over(&self, children: Vec<Plan>) -> Result<Plan> {
+    fn replaced_over(&self, children: Vec<Plan>) -> Result<Plan> {
         let recompute = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
-        self.replaced.clone().replace_children(children, recompute)
+        self.replaced
+            .clone()
+            .replace_children(children, recompute)?
+            .reset_state()
     }
 
     /// Returns true if later operators may rely on which partition a row is in. A task has several
@@ -149,20 +184,14 @@ impl RangeJoinExec {
 }
 
 impl DisplayAs for RangeJoinExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let join = self.nested_loop();
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{}: join_type={:?}, bounds={}, filter={}",
+            "{}: bounds={}, else ",
             self.name(),
-            join.join_type(),
-            self.condition.bounds.len(),
-            self.condition.filter.expression(),
+            self.condition.bounds.len()
         )?;
-        match join.projection() {
-            Some(columns) => write!(f, ", projection={columns:?}"),
-            None => Ok(()),
-        }
+        self.replaced.fmt_as(format, f)
     }
 }
 
@@ -181,7 +210,8 @@ impl ExecutionPlan for RangeJoinExec {
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
         Ok(Arc::new(Self {
-            replaced: self.nested_loop_over(children)?,
+            replaced: self.replaced_over(children)?,
+            metrics: ExecutionPlanMetricsSet::new(),
             ..Self::clone(&self)
         }))
     }
@@ -191,6 +221,10 @@ impl ExecutionPlan for RangeJoinExec {
         visit: &mut dyn FnMut(&ExprRef) -> Result<TreeNodeRecursion>,
     ) -> Result<TreeNodeRecursion> {
         self.replaced.apply_expressions(visit)
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
     }
 
     fn execute(
@@ -205,7 +239,10 @@ impl ExecutionPlan for RangeJoinExec {
         if partition > 0 {
             return Ok(Box::pin(EmptyRecordBatchStream::new(self.schema())));
         }
-        let batches = stream::once(sides::join(self.clone(), task)).try_flatten();
+        let rows = MetricBuilder::new(&self.metrics).output_rows(partition);
+        let batches = stream::once(sides::join(self.clone(), task))
+            .try_flatten()
+            .inspect_ok(move |batch| rows.add(batch.num_rows()));
         Ok(Box::pin(RecordBatchStreamAdapter::new(
             self.schema(),
             batches,

@@ -16,13 +16,13 @@ use datafusion::common::cast::as_boolean_array;
 use datafusion::common::{JoinSide, JoinType, Result};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::joins::utils::{ColumnIndex, build_join_schema};
+use datafusion::physical_plan::joins::utils::ColumnIndex;
 use futures_util::stream::Fuse;
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::bounds::Condition;
 use super::index::{Cursor, Index};
-use super::keys::{Key, evaluate};
+use super::keys::{EXEMPT, Key, evaluate};
 use super::sides::Batches;
 use super::{LEFT, RIGHT, RangeJoinExec};
 
@@ -136,14 +136,7 @@ impl<const N: usize> Prober<N> {
         earlier: EarlierMatches,
         batch_rows: usize,
     ) -> Result<Self> {
-        let replaced = join.nested_loop();
-        let join_type = *replaced.join_type();
-        let (left, right) = (replaced.left().schema(), replaced.right().schema());
-        let (_, mut columns) = build_join_schema(&left, &right, &join_type);
-        if let Some(kept) = replaced.projection() {
-            columns = kept.iter().map(|column| columns[*column].clone()).collect();
-        }
-
+        let join_type = join.join_type;
         let (index, order) = Index::new(keys(&join.condition, &chunk.rows, chunk.side)?);
         let ordered = take_arrays(chunk.rows.columns(), &UInt32Array::from(order), None)?;
         let ordered = batch(chunk.rows.schema(), ordered, chunk.rows.num_rows())?;
@@ -151,7 +144,7 @@ impl<const N: usize> Prober<N> {
             condition: join.condition.clone(),
             join_type,
             schema: join.schema(),
-            columns,
+            columns: join.columns.clone(),
             batch_rows,
             unemitted: 0..index.len(),
             index,
@@ -405,7 +398,12 @@ fn keys<const N: usize>(
 
     let mut keys = vec![[0; N]; rows.num_rows()];
     for (number, bound) in condition.bounds.iter().enumerate() {
-        for (row, key) in keys.iter_mut().zip(bound[side].keys(&operands)?) {
+        let own = match bound[side].keys(&operands) {
+            // A row without an equal key must not fail the query. Others fail in the residual.
+            Err(_) if condition.has_equalities => vec![EXEMPT; rows.num_rows()],
+            computed => computed?,
+        };
+        for (row, key) in keys.iter_mut().zip(own) {
             row[number] = key;
         }
     }

@@ -13,12 +13,14 @@ use datafusion::common::Result;
 use datafusion::common::utils::memory::RecordBatchMemoryCounter;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryReservation};
 use datafusion::execution::{SpillFile, TaskContext};
-use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, SpillMetrics};
+use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, SpillMetrics};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, SpillManager};
 use futures_util::stream::{self, BoxStream, Fuse};
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::bounds::BOUNDS_MAX;
+use super::keyed::has_few_keys;
 use super::probe::{Chunk, EarlierMatches, Prober};
 use super::{LEFT, LOOPED_ROWS_MAX, Plan, RIGHT, RangeJoinExec};
 use crate::stages::resumed;
@@ -35,13 +37,12 @@ const ENTRY_BYTES: usize = 100;
 /// Returns all rows of a join.
 pub(super) async fn join(join: RangeJoinExec, task: Arc<TaskContext>) -> Result<Batches> {
     let [mut left, mut right] = [LEFT, RIGHT].map(|side| Side::new(&join, side, &task));
-    while left.rows <= LOOPED_ROWS_MAX && left.can_read() {
-        left.read().await?;
-    }
-    if left.has_ended() && !join.always_indexes {
+    if !gains_by_index(&join, &mut left).await? && !join.always_indexes {
         let children = [left, right].map(|side| resumed(&side.plan, side.taken, side.rest));
-        let nested_loop = join.nested_loop_over(children.into())?;
-        return Ok(nested_loop.execute(0, task)?.boxed());
+        return Ok(join
+            .replaced_over(children.into())?
+            .execute(0, task)?
+            .boxed());
     }
 
     while !left.has_ended() && !right.has_ended() {
@@ -72,6 +73,18 @@ pub(super) async fn join(join: RangeJoinExec, task: Arc<TaskContext>) -> Result<
     } else {
         passes.run::<BOUNDS_MAX>().await
     }
+}
+
+/// Reads enough of the left side to tell whether an index is faster than the replaced join.
+async fn gains_by_index(join: &RangeJoinExec, left: &mut Side) -> Result<bool> {
+    let hashed = join.replaced.downcast_ref::<HashJoinExec>();
+    while left.can_read() && (hashed.is_some() || left.rows <= LOOPED_ROWS_MAX) {
+        left.read().await?;
+    }
+    Ok(match hashed {
+        Some(hashed) => left.has_ended() && has_few_keys(hashed, &join.condition, &left.taken)?,
+        None => !left.has_ended(),
+    })
 }
 
 /// An input of which some batches are in memory.
@@ -204,6 +217,9 @@ impl Passes {
 
     async fn next_pass<const N: usize>(&mut self, earlier: EarlierMatches) -> Result<Prober<N>> {
         let chunk = self.indexed.next_chunk().await?;
+        MetricBuilder::new(&self.join.metrics)
+            .counter("indexed_rows", 0)
+            .add(chunk.rows.num_rows());
         let probing = match &mut self.probing {
             Probing::Streamed(batches) => batches.take().unwrap_or_else(|| stream::empty().boxed()),
             Probing::Spilled(spills, file) => spills
