@@ -199,6 +199,12 @@ def test_condition_gets_no_row_that_an_earlier_join_removes(tables: Tables, on: 
     assert tables.rows(query, "join-order=always") == expected
 
 
+def test_product_gets_no_row_that_an_earlier_join_removes(tables: Tables) -> None:
+    query = """select count(*) from (values (1, 1), (9, 9223372036854775807)) x(k, v)
+        join shops on k = shop_city join (values (2)) y(w) on v * 2 = w"""
+    assert tables.rows(query, "join-order=always") == [["100"]]
+
+
 @pytest.mark.parametrize(
     ("join", "on"),
     [

@@ -1,14 +1,15 @@
 //! Tells which expressions a rule may compute for other rows than the query does.
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
 
 /// The usual functions in the conditions of joins. No value makes them fail, short of an overflow.
-const TOTAL_FUNCTIONS: [&str; 26] = [
+const TOTAL_FUNCTIONS: [&str; 28] = [
     "abs",
     "btrim",
+    "ceil",
     "character_length",
     "coalesce",
     "concat",
@@ -16,6 +17,7 @@ const TOTAL_FUNCTIONS: [&str; 26] = [
     "date_part",
     "date_trunc",
     "ends_with",
+    "floor",
     "get_field",
     "greatest",
     "least",
@@ -27,11 +29,11 @@ const TOTAL_FUNCTIONS: [&str; 26] = [
     "plus",
     "replace",
     "right",
+    "round",
     "rtrim",
     "split_part",
     "starts_with",
     "substr",
-    "times",
     "upper",
 ];
 
@@ -71,7 +73,10 @@ fn is_widening(from: &DataType, to: &DataType) -> bool {
             };
             i16::from(*digits) - i16::from(*places) >= needed
         }
-        (DataType::UInt64, DataType::Int64) => false,
+        // Nanoseconds end in 2262, and tables often have 9999-12-31 for an open end.
+        (_, DataType::Timestamp(TimeUnit::Nanosecond, _)) | (DataType::UInt64, DataType::Int64) => {
+            false
+        }
         (_, DataType::Int64) => from.is_integer(),
         (_, DataType::Float64) => from.is_numeric(),
         _ if from.is_signed_integer() => to.is_signed_integer() && is_as_wide,
