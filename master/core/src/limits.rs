@@ -175,6 +175,8 @@ pub const OWNER_SPEC_BYTES_MAX: u64 = SPEC_BYTES_MAX / 8;
 pub const OWNER_TASKS_MAX: u64 = vivat_shared::limits::SPLITS_MAX as u64;
 /// Datasets of one owner.
 pub const OWNER_DATASETS_MAX: u32 = 10_000;
+/// The most of them that are temporary results of forgotten jobs.
+pub const OWNER_LEFT_RESULTS_MAX: usize = 5_000;
 /// Datasets of one owner that are being written.
 pub const OWNER_DATASETS_OPEN_MAX: usize = DATASETS_OPEN_MAX / 8;
 /// Named values of one owner.
@@ -226,7 +228,7 @@ pub const KEPT_KEYS_MAX: usize = 1_000_000;
 /// The same for one owner: nearly two jobs a minute for 90 days.
 pub const OWNER_KEPT_KEYS_MAX: usize = KEPT_KEYS_MAX / 4;
 
-/// The most schedules. Each `put` looks at all of them.
+/// The most schedules.
 pub const SCHEDULES_MAX: usize = 10_000;
 /// The same for one owner.
 pub const OWNER_SCHEDULES_MAX: usize = SCHEDULES_MAX / 10;
@@ -234,6 +236,9 @@ pub const OWNER_SCHEDULES_MAX: usize = SCHEDULES_MAX / 10;
 pub const SCHEDULE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// The same for one owner.
 pub const OWNER_SCHEDULE_BYTES_MAX: u64 = SCHEDULE_BYTES_MAX / 8;
+/// A schedule whose runs are all refused makes one job in this time. Such jobs pass no quota, and
+/// would displace the ended jobs of all owners.
+pub const REFUSED_JOB_INTERVAL_MS: u64 = 60_000;
 /// The runs that a schedule shows.
 pub const RUNS_KEPT_MAX: usize = 20;
 /// The most due times that wait in a schedule that follows another: six weeks of hourly runs.

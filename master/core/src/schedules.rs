@@ -1,10 +1,15 @@
 //! What a leader proposes for schedules, as pure functions of the state and the masters' clocks.
+//!
+//! A run's window is the time from `{previous}` to `{due}`. Each window of a cron line starts where
+//! the one before has ended, whatever was skipped in between. Runs by hand move no window.
 
+use vivat_shared::job::JobSpec;
 use vivat_shared::schedule::{Missed, SkippedTimes};
+use vivat_shared::table_output::TableOutput;
 
-use crate::command::{Advance, Due, FilledJob, ScheduleCommand};
+use crate::command::{Advance, Due, FilledJob, Rejection, ScheduleCommand};
 use crate::limits::{SKIPPED_COUNTED_MAX, SKIPPED_LISTED_MAX};
-use crate::state::Schedule;
+use crate::state::{Schedule, Schedules};
 
 /// The due times of a schedule, in milliseconds since 1970.
 pub trait Calendar {
@@ -13,7 +18,7 @@ pub trait Calendar {
     /// Returns the last due time before a time.
     fn before(&self, time_ms: u64) -> Option<u64>;
 
-    /// Returns the times of a run that is due at a time.
+    /// Returns the window from the due time before a time up to that time.
     fn due(&self, at_ms: u64) -> Due {
         Due {
             at_ms,
@@ -76,8 +81,12 @@ pub fn next_command(
             let advance = Advance {
                 skipped: pending_before(schedule, calendar, at_ms),
                 next_due_ms: calendar.after(at_ms),
+                chosen_at_ms: now_ms,
             };
-            (calendar.due(at_ms), advance)
+            let previous_ms = schedule
+                .window_start_ms
+                .unwrap_or_else(|| calendar.due(first_ms).previous_ms);
+            (Due { at_ms, previous_ms }, advance)
         }
     };
     Some(ScheduleCommand::Fire {
@@ -95,12 +104,93 @@ pub fn skip_passed(schedule: &Schedule, calendar: &dyn Calendar, now_ms: u64) ->
         return Advance {
             skipped: summarize(schedule.queue.iter().map(|queued| queued.due.at_ms)),
             next_due_ms: None,
+            chosen_at_ms: now_ms,
         };
     }
     Advance {
         skipped: pending_before(schedule, calendar, now_ms + 1),
         next_due_ms: calendar.after(now_ms.max(schedule.last_due_ms)),
+        chosen_at_ms: now_ms,
     }
+}
+
+/// Returns how a schedule goes on when it is put. `calendar` is `None` if it follows another one.
+///
+/// The times that wait in the `former` schedule stay if the new line has just the same ones, as
+/// with `@hourly` for `0 * * * *`. Otherwise they are skipped.
+#[must_use]
+pub fn advance_for_put<C: Calendar>(
+    former: Option<(&Schedule, &C)>,
+    calendar: Option<&C>,
+    now_ms: u64,
+) -> Advance {
+    let last_due_ms = former.map_or(0, |(former, _)| former.last_due_ms);
+    let mut advance = Advance {
+        skipped: SkippedTimes::default(),
+        next_due_ms: calendar.and_then(|calendar| calendar.after(now_ms.max(last_due_ms))),
+        chosen_at_ms: now_ms,
+    };
+    let Some((former, former_calendar)) = former else {
+        return advance;
+    };
+    let waiting = skip_passed(former, former_calendar, now_ms).skipped;
+    if let (Some(calendar), Some(first_ms)) = (calendar, former.next_due_ms)
+        && waiting.count > 0
+        && calendar.after(first_ms.saturating_sub(1)) == Some(first_ms)
+        && pending_before(former, calendar, now_ms + 1) == waiting
+    {
+        advance.next_due_ms = Some(first_ms);
+    } else {
+        advance.skipped = waiting;
+    }
+    advance
+}
+
+/// Returns the window of a recent run of a schedule, or of one that it follows.
+#[must_use]
+pub fn recent_window(schedules: &Schedules, schedule: &Schedule, at_ms: u64) -> Option<Due> {
+    schedules
+        .chain(&schedule.spec)
+        .filter_map(|spec| schedules.get(&spec.name))
+        .flat_map(|schedule| &schedule.windows)
+        .find(|due| due.at_ms == at_ms)
+        .copied()
+}
+
+/// Checks a run by hand that names no due time. Its window is part of the next scheduled one.
+///
+/// # Errors
+///
+/// If its job or that of a follower would therefore append rows twice.
+pub fn check_run_now(schedules: &Schedules, schedule: &Schedule) -> Result<(), Rejection> {
+    let mut started = vec![&schedule.spec];
+    while let Some(spec) = started.pop() {
+        if appends_window(&spec.job) {
+            return Err(Rejection::ScheduleConflict {
+                name: schedule.spec.name.clone(),
+                problem: format!(
+                    "`{}` appends from {{previous}} on, so its next run would add the same rows \
+                     again: name a past due time that has not run with `--due`",
+                    spec.name
+                ),
+            });
+        }
+        for name in schedules.followers(&spec.name) {
+            started.extend(schedules.get(&name).map(|follower| &follower.spec));
+        }
+    }
+    Ok(())
+}
+
+fn appends_window(job: &JobSpec) -> bool {
+    let appends = job
+        .steps
+        .iter()
+        .filter_map(|step| TableOutput::from_parameters(&step.parameters))
+        .any(|table| table.appends && table.only_new.is_none() && table.merge.is_none());
+    let parameters = job.steps.iter().flat_map(|step| step.parameters.values());
+    let mut texts = job.inputs.iter().map(|input| &input.path).chain(parameters);
+    appends && texts.any(|text| text.contains("{previous}") || text.contains("{previous:"))
 }
 
 /// Returns the times of a cron line from the schedule's next one on, up to but without `end_ms`.

@@ -1,8 +1,9 @@
 //! Finds the temporary datasets that a leader should remove. `apply` itself removes an upload with
 //! its last reader.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use vivat_shared::identity::Name;
 use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::job::OutputLocation;
 
@@ -53,6 +54,27 @@ pub fn unfetched(state: &State, now_ms: u64) -> impl Iterator<Item = &Dataset> {
             && now_ms.saturating_sub(dataset.created_at_ms) >= UNFETCHED_FOR_MS
             && !may_be_fetched_again(state, dataset)
     })
+}
+
+/// Returns the temporary results of forgotten jobs, but for the newest `kept_max` of each owner.
+/// Each printed result with a key leaves one, and they must not use up the quota of datasets.
+#[must_use]
+pub fn surplus_results(state: &State, kept_max: usize) -> Vec<&Dataset> {
+    let mut by_owner: BTreeMap<Option<&Name>, Vec<&Dataset>> = BTreeMap::new();
+    for dataset in state.directory.iter() {
+        if is_named(dataset, Lifetime::UntilFetched)
+            && dataset.job.is_some_and(|job| state.job(job).is_none())
+        {
+            by_owner
+                .entry(dataset.owner.as_ref())
+                .or_default()
+                .push(dataset);
+        }
+    }
+    by_owner
+        .into_values()
+        .flat_map(|results| results.into_iter().rev().skip(kept_max))
+        .collect()
 }
 
 /// Returns true while a repeated request would find the job, and print its result again.

@@ -2,6 +2,7 @@
 
 use vivat_core::limits::OWNER_KEPT_KEYS_MAX;
 use vivat_core::state::{KeptKeys, KeyHash};
+use vivat_core::temporary::surplus_results;
 use vivat_shared::caller::Caller;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::JobId;
@@ -31,6 +32,34 @@ fn request_that_has_succeeded_never_runs_again_and_all_others_do() {
     runner.check("cancel job-3", "ended");
     runner.check("forget job-3", "done");
     runner.check("request k second by=client/submit/ann", "job-4, created");
+}
+
+#[test]
+fn oldest_results_of_forgotten_jobs_go_at_the_bound_of_their_owner() {
+    let mut runner = Runner::with_worker();
+    for (number, owner) in (1..).zip(["bob", "ann", "ann", "ann"]) {
+        let job = JobId(number);
+        runner.run(&format!(
+            "request {job} same dataset=- reducers=1 by=client/submit/{owner}"
+        ));
+        runner.check(&format!("mark-result {job} temporary"), "done");
+        runner.run(&format!("assign worker-1 {job}.0.0.plan-0"));
+        runner.run(&format!("planned worker-1 {job}.0.0.plan-0.1"));
+        runner.run(&format!("assign worker-1 {job}.0.0.reduce-0"));
+        runner.check(
+            &format!("reduced worker-1 {job}.0.0.reduce-0.1 blocks=10:1"),
+            "ended",
+        );
+    }
+    for job in ["job-1", "job-3", "job-4"] {
+        runner.check(&format!("forget {job}"), "done");
+    }
+    let surplus = surplus_results(runner.state(), 1);
+    let names: Vec<&str> = surplus
+        .iter()
+        .map(|result| result.spec.name.as_str())
+        .collect();
+    assert_eq!(names, ["job-3"]);
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! The rules of schedules (S25). `script/schedules.rs` explains the lines.
 
 use vivat_core::limits::OWNER_SCHEDULES_MAX;
-use vivat_core::schedules::ClusterTime;
+use vivat_core::schedules::{ClusterTime, check_run_now, recent_window};
 use vivat_core::view::{self, ScheduleCounts};
+use vivat_shared::caller::Caller;
+use vivat_shared::details::ScheduledRun;
 use vivat_shared::ids::{DatasetId, JobId};
 
 use crate::script::Runner;
@@ -45,7 +47,7 @@ fn due_time_runs_once_and_in_order_whatever_leaders_propose() {
     // A new job keeps the times that wait, and new times cannot go back.
     runner.check("put-schedule a all now=35 priority=1", "done");
     runner.check("fire a 20 revision=1", "just changed");
-    runner.check("put-schedule a zone=other now=0", "just changed");
+    runner.check("put-schedule a zone=other now=0 late", "just changed");
     runner.check("wake a 35", "job-2, created");
     assert_eq!(runs(&runner, "a"), "10 succeeded, 20 queued");
 }
@@ -100,10 +102,12 @@ fn refused_run_notifies_and_the_next_one_starts_with_the_rights_of_the_owner() {
     );
     runner.check("wake a 10", "job-1 ended");
     runner.check("assign worker-1 job-1.0.0.notify-0", "granted to");
+    runner.check("work job-1.0.0.notify-0.1", "refused");
     runner.check("retry k job-1", "nothing of it is left");
     runner.check("open-dataset k in by=client/submit/bob", "dataset-1");
     runner.check("append dataset-1 0 10:1", "dataset-1");
     runner.check("seal dataset-1 1 10", "dataset-1");
+    runner.run("now 60000");
     runner.check("wake a 20", "job-2 ended");
     runner.check(
         "run a 20 k by=client/admin/root",
@@ -162,6 +166,24 @@ fn schedule_belongs_to_its_owner_and_pauses_when_that_is_revoked() {
         runner.check(&format!("{line} by=client/submit/bob"), "somebody else");
     }
     runner.check("put-schedule a by=client/admin/root", "somebody else");
+    runner.check(
+        "put-schedule b after=a by=client/admin/root",
+        "`a` belongs to ann",
+    );
+    for (who, sees) in [
+        ("submit/ann", true),
+        ("submit/bob", false),
+        ("admin/root", true),
+    ] {
+        let caller = Caller::Known(format!("client/{who}").parse().unwrap());
+        let schedules = runner.state().schedules();
+        assert_eq!(schedules.get_for(&caller, "a").is_ok(), sees, "{who}");
+        assert_eq!(schedules.list_for(&caller, "").count(), usize::from(sees));
+    }
+
+    // A schedule belongs to a member, not to one of its keys.
+    runner.check("revoke-key client/ann lost", "done");
+    assert_eq!(counts(&runner, 0).paused, 0);
     runner.check("shut-out client/ann", "done");
     runner.check("fire a 10", "just changed");
     runner.check("resume a 10", "was revoked");
@@ -198,6 +220,7 @@ fn upload_stays_until_its_schedule_and_its_last_run_are_gone() {
     runner.check("put-schedule a inputs=vivat://side priority=1", "done");
     runner.check("wake a 10", "job-1, created");
     runner.succeed("job-1", 1);
+    runner.check("remove-dataset side", "its runs read `side`");
     assert_eq!(vivat_core::temporary::unclaimed(runner.state()).count(), 0);
     runner.check("wake a 20", "job-2, created");
     runner.check("remove-schedule a", "done");
@@ -215,6 +238,137 @@ fn owner_at_the_quota_can_replace_but_not_add() {
     runner.check("put-schedule more by=client/submit/ann", "limit reached");
     runner.check("put-schedule s7 by=client/submit/ann", "done");
     runner.check("put-schedule more by=client/submit/bob", "done");
+    runner.check("remove-schedule s7", "done");
+    runner.check("put-schedule other by=client/submit/ann", "done");
+}
+
+/// Lets a schedule run at a due time. Returns the start of the window that a repetition gets, too.
+fn run_window(runner: &mut Runner, name: &str, seconds: u64) -> u64 {
+    let output = runner.run(&format!("wake {name} {seconds}"));
+    let job = output
+        .split([' ', ','])
+        .find(|word| word.starts_with("job-"));
+    runner.succeed(job.expect("a run is due"), 1);
+    let schedules = runner.state().schedules();
+    let schedule = schedules.get(name).expect("it was put");
+    let window = recent_window(schedules, schedule, seconds * 1_000).expect("it has run");
+    window.previous_ms / 1_000
+}
+
+#[test]
+fn each_window_starts_where_the_one_before_has_ended() {
+    let mut runner = Runner::with_worker();
+    runner.check("put-schedule a now=15", "done");
+    runner.check("put-schedule b after=a", "done");
+    assert_eq!(run_window(&mut runner, "a", 30), 10, "20 was missed");
+    assert_eq!(run_window(&mut runner, "b", 30), 10);
+    runner.check("run a 35 k", "job-3, created");
+    runner.succeed("job-3", 1);
+    assert_eq!(run_window(&mut runner, "a", 70), 30, "an outage");
+    runner.check("put-schedule a every=100 now=85", "done");
+    assert_eq!(run_window(&mut runner, "a", 100), 70, "a slower line");
+    runner.check("put-schedule a now=155", "done");
+    assert_eq!(run_window(&mut runner, "a", 160), 100, "a faster line");
+    runner.check("pause a", "done");
+    runner.check("resume a 195", "done");
+    assert_eq!(run_window(&mut runner, "a", 200), 160, "a pause");
+
+    runner.check("pause a", "done");
+    runner.check("begin-anew", "done");
+    runner.run("register alpha");
+    runner.check("resume a 295", "done");
+    assert_eq!(run_window(&mut runner, "a", 300), 290, "a restore");
+}
+
+#[test]
+fn run_for_now_is_refused_if_it_would_append_a_window_twice() {
+    let mut runner = Runner::with_worker();
+    for (line, is_refused) in [
+        ("a append={previous}", true),
+        ("a append=all inputs=/{previous:%F}", true),
+        ("a append={due}", false),
+        ("a inputs=/{previous}", false),
+        ("b after=a", false),
+        ("c after=b append={previous}", true),
+    ] {
+        runner.check(&format!("put-schedule {line}"), "done");
+        let schedules = runner.state().schedules();
+        let checked = check_run_now(schedules, schedules.get("a").unwrap());
+        assert_eq!(checked.is_err(), is_refused, "{line}");
+    }
+}
+
+#[test]
+fn new_line_keeps_the_waiting_times_only_if_it_has_the_same() {
+    let mut runner = Runner::with_worker();
+    runner.check("put-schedule a all", "done");
+    runner.check("put-schedule a all zone=UTC now=35", "done");
+    runner.check("wake a 35", "job-1, created");
+    runner.check("put-schedule a all every=5 now=35", "done");
+    assert_eq!(runs(&runner, "a"), "10 queued, 30 skipped");
+}
+
+#[test]
+fn schedule_from_a_clock_that_was_ahead_is_overdue_until_it_is_put_again() {
+    let mut runner = Runner::with_worker();
+    runner.check("put-schedule a now=9000", "done");
+    assert_eq!(counts(&runner, 9000).overdue, 0);
+    assert_eq!(counts(&runner, 5).overdue, 1);
+    runner.check("put-schedule a now=5", "done");
+    assert_eq!(counts(&runner, 5).overdue, 0);
+    assert_eq!(run_window(&mut runner, "a", 10), 0);
+    runner.check("put-schedule a now=5 late", "done");
+    assert_eq!(runner.state().schedules().next_wake_ms(), Some(20_000));
+}
+
+#[test]
+fn failed_run_notifies_with_its_schedule() {
+    let mut runner = Runner::with_worker();
+    runner.check("put-schedule nightly attempts=1 notify=http://hook", "done");
+    runner.check("wake nightly 10", "job-1, created");
+    runner.check("assign worker-1 job-1.0.0.plan-0", "granted");
+    runner.check("failed worker-1 job-1.0.0.plan-0.1 program", "job-1 ended");
+    runner.check("assign worker-1 job-1.0.0.notify-0", "granted to");
+    runner.check("work job-1.0.0.notify-0.1", "no luck");
+    let attempt = "job-1.0.0.notify-0.1".parse().unwrap();
+    let assignment = vivat_core::assignment(runner.state(), attempt).unwrap();
+    let run = assignment.details.get::<ScheduledRun>().unwrap();
+    assert_eq!((run.schedule.as_str(), run.due_ms), ("nightly", 10_000));
+    assert_eq!(counts(&runner, 10).failed, 1);
+}
+
+#[test]
+fn run_that_leaves_out_inputs_has_failed_but_is_followed() {
+    let mut runner = Runner::with_worker();
+    runner.check("put-schedule a reducers=1", "done");
+    runner.check("put-schedule b after=a", "done");
+    runner.check("wake a 10", "job-1, created");
+    runner.run("assign worker-1 job-1.0.0.plan-0");
+    runner.run("planned worker-1 job-1.0.0.plan-0.1");
+    runner.run("assign worker-1 job-1.0.0.reduce-0");
+    runner.run("reduced worker-1 job-1.0.0.reduce-0.1 left-out=2");
+    runner.run("assign worker-1 job-1.0.0.commit-0");
+    runner.check("committed worker-1 job-1.0.0.commit-0.1", "job-1 ended");
+    assert_eq!(runs(&runner, "a"), "10 failed");
+    assert_eq!(counts(&runner, 10).failed, 1);
+    runner.check("wake b 10", "job-2, created");
+}
+
+#[test]
+fn refusals_in_a_row_make_one_job_a_minute() {
+    let mut runner = Runner::with_worker();
+    runner.check("put-schedule a inputs=vivat://in", "done");
+    runner.check("wake a 10", "job-1 ended");
+    runner.run("now 59999");
+    runner.check("wake a 20", "done");
+    runner.run("now 60000");
+    runner.check("wake a 30", "job-2 ended");
+    assert_eq!(runs(&runner, "a"), "10 refused, 20 refused, 30 refused");
+
+    runner.check("put-schedule a", "done");
+    run_window(&mut runner, "a", 40);
+    runner.check("put-schedule a inputs=vivat://in", "done");
+    runner.check("wake a 50", "job-4 ended");
 }
 
 #[test]

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use tonic::{Request, Response, Status};
 use vivat_core::apply::check_spec;
-use vivat_core::command::{Advance, Command, Rejection, Reply, ScheduleCommand};
-use vivat_core::schedules::{Calendar, ClusterTime, skip_passed};
+use vivat_core::command::{Command, Rejection, Reply, ScheduleCommand};
+use vivat_core::schedules::{
+    Calendar, ClusterTime, advance_for_put, check_run_now, recent_window, skip_passed,
+};
 use vivat_core::state::Schedule;
 use vivat_core::{Level, State, view};
 use vivat_proto::v1;
@@ -16,7 +18,7 @@ use vivat_shared::shown::shorten;
 
 use super::jobs::{check_priority, unexpected};
 use super::{Services, opened};
-use crate::calendar::CalendarError;
+use crate::calendar::{CalendarError, Due};
 use crate::leader::LeaderError;
 use crate::leader::schedules::Template;
 
@@ -51,23 +53,28 @@ impl ScheduleService for Services {
         .await?;
 
         let cron = template.cron()?;
-        let last_due_ms = former.as_ref().map_or(0, |(former, _)| former.last_due_ms);
-        let next_due_ms = cron.after(now_ms.max(last_due_ms));
-        let first = template
-            .fill(cron.due(next_due_ms.unwrap_or(now_ms)))
+        // Any time shows whether the placeholders make a valid job.
+        let sample = template
+            .fill(Due {
+                at_ms: now_ms,
+                previous_ms: 0,
+            })
             .map_err(Status::invalid_argument)?;
-        check_spec(&spec.name, &first.spec, self.raft.level())
+        check_spec(&spec.name, &sample.spec, self.raft.level())
             .map_err(|error| self.status(Rejection::InvalidSpec(error).into()))?;
 
-        let passed = compute(self, move || {
-            let (former, template) = former?;
-            Some(skip_passed(&former, &template.cron().ok()?, now_ms))
+        let has_cron = matches!(spec.trigger, Trigger::Cron(_));
+        let advance = compute(self, move || {
+            // A line that this release cannot read must still be replaced.
+            let former_cron = former
+                .as_ref()
+                .and_then(|(_, template)| template.cron().ok());
+            let former = former
+                .as_ref()
+                .map(|(former, _)| (&**former, former_cron.as_ref().unwrap_or(&cron)));
+            advance_for_put(former, has_cron.then_some(&cron), now_ms)
         })
         .await?;
-        let advance = Advance {
-            skipped: passed.unwrap_or_default().skipped,
-            next_due_ms: next_due_ms.filter(|_| matches!(spec.trigger, Trigger::Cron(_))),
-        };
         let name = spec.name.clone();
         propose(self, &caller, &name, ScheduleCommand::Put { spec, advance }).await?;
         tracing::info!(schedule = name, "schedule put");
@@ -188,7 +195,15 @@ impl ScheduleService for Services {
                 "the due time is in the future: name a past one, or none for now",
             ));
         }
-        let due = template.cron()?.due(at_ms);
+        let recent = read(self, |state, _| {
+            if request.due_ms.is_none() {
+                check_run_now(state.schedules(), &schedule)?;
+            }
+            Ok(recent_window(state.schedules(), &schedule, at_ms))
+        })
+        .await?;
+        let cron = template.cron()?;
+        let due = recent.unwrap_or_else(|| cron.due(at_ms));
         let command = ScheduleCommand::Run {
             revision: schedule.revision,
             key: request.key,

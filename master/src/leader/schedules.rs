@@ -185,10 +185,20 @@ async fn pass(leader: &Leader) -> Duration {
     let planning = raft.environment().threads.run(move || {
         awake
             .iter()
-            .filter_map(|(schedule, template)| plan(schedule, template, now_ms))
-            .collect::<Vec<Command>>()
+            .filter_map(|(schedule, template)| {
+                let command = plan(schedule, template, now_ms)?;
+                let name = schedule.spec.name.clone();
+                let due_ms = if let ScheduleCommand::Fire { due, .. } = &command {
+                    Some(due.at_ms)
+                } else {
+                    None
+                };
+                Some(((name.clone(), due_ms), Command::Schedule { name, command }))
+            })
+            .collect::<(Vec<_>, Vec<_>)>()
     });
-    match leader.propose(planning.await.unwrap_or_default()).await {
+    let (runs, commands) = planning.await.unwrap_or_default();
+    match leader.propose(commands).await {
         Ok(replies)
             if replies
                 .iter()
@@ -196,7 +206,14 @@ async fn pass(leader: &Leader) -> Duration {
         {
             RETRY_PAUSE
         }
-        Ok(_) => Duration::ZERO,
+        Ok(replies) => {
+            for ((name, due_ms), reply) in runs.into_iter().zip(replies) {
+                if let Reply::Job { job, .. } = reply {
+                    tracing::info!(schedule = name, due_ms, job_id = %job, "run submitted");
+                }
+            }
+            Duration::ZERO
+        }
         Err(error) => {
             tracing::debug!(term = leader.term, error = %error, "runs not committed");
             RETRY_PAUSE
@@ -204,13 +221,7 @@ async fn pass(leader: &Leader) -> Duration {
     }
 }
 
-fn plan(schedule: &Schedule, template: &Template, now_ms: u64) -> Option<Command> {
-    let name = schedule.spec.name.clone();
-    tracing::info!(
-        schedule = name,
-        due_ms = schedule.pending_ms(),
-        "schedule is due"
-    );
+fn plan(schedule: &Schedule, template: &Template, now_ms: u64) -> Option<ScheduleCommand> {
     let command = match template.cron() {
         Ok(cron) => next_command(schedule, &cron, now_ms, &|due| template.fill(due))?,
         // Another release has accepted it, for example with a newer zone.
@@ -218,5 +229,5 @@ fn plan(schedule: &Schedule, template: &Template, now_ms: u64) -> Option<Command
             reason: format!("the leader cannot read it: {error}"),
         },
     };
-    Some(Command::Schedule { name, command })
+    Some(command)
 }

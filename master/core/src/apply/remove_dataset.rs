@@ -29,11 +29,7 @@ pub(super) fn apply(
         })
         .ok_or_else(|| Rejection::UnknownDatasetName(name.to_owned()))?;
     check_dataset_change(state, &context.caller, known)?;
-    if let Some(schedule) = state
-        .schedules
-        .iter()
-        .find(|schedule| schedule.uploads.contains(&dataset))
-    {
+    if let Some(schedule) = state.schedules.find_by_upload(dataset) {
         return Err(Rejection::ScheduleConflict {
             name: schedule.spec.name.clone(),
             problem: format!("its runs read `{name}`, which goes when the schedule is removed"),

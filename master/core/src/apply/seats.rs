@@ -69,6 +69,5 @@ fn begin_anew(context: &mut Context<'_>) {
     state.last_epoch += NUMBERS_SKIPPED;
     state.directory.skip(NUMBERS_SKIPPED);
     state.seats.clear();
-    let reason = "the masters come from a backup, which does not know what has run since";
-    state.schedules.pause_where(|_| Some(reason.to_owned()));
+    state.schedules.note_restore();
 }

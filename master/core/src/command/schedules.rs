@@ -14,7 +14,7 @@ use vivat_shared::submission::Submission;
 pub struct Due {
     /// The due time.
     pub at_ms: u64,
-    /// The time of the cron line before it, whether or not that has run.
+    /// The start of the run's window, which ends at the due time.
     pub previous_ms: u64,
 }
 
@@ -32,13 +32,16 @@ pub struct Advance {
     pub skipped: SkippedTimes,
     /// Its next time from then on; `None` if it follows another schedule.
     pub next_due_ms: Option<u64>,
+    /// The masters' time when the leader chose these.
+    pub chosen_at_ms: u64,
 }
 
 /// A change of one schedule. Add new variants at the end. A command with a `revision` is refused if
 /// the schedule was replaced since the leader read it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScheduleCommand {
-    /// Creates or replaces it. `advance` is ignored if its times stay the same.
+    /// Creates or replaces it. If its times stay the same, `advance` can only bring the next
+    /// one forward.
     Put {
         spec: Arc<ScheduleSpec>,
         advance: Advance,

@@ -69,6 +69,14 @@ pub struct Schedule {
     pub(crate) uploads: BTreeSet<DatasetId>,
     /// The first time of its cron line that has neither run nor been skipped.
     pub(crate) next_due_ms: Option<u64>,
+    /// The masters' time when that was chosen. If it is in the future, their clocks were ahead.
+    pub(crate) chosen_at_ms: u64,
+    /// Where the window of the next run starts. `None` before the first run, and after a restore.
+    pub(crate) window_start_ms: Option<u64>,
+    /// The windows of the last scheduled runs, so that a repetition by hand gets the same one.
+    pub(crate) windows: VecDeque<Due>,
+    /// The cluster's age when a refused run last got a job. `None` once a run is accepted.
+    pub(crate) refused_age_ms: Option<u64>,
     pub(crate) queue: VecDeque<QueuedRun>,
     pub(crate) active: Option<ActiveRun>,
     /// The oldest first.
@@ -86,6 +94,10 @@ impl Schedule {
             spec_bytes: 0,
             uploads: BTreeSet::new(),
             next_due_ms: None,
+            chosen_at_ms: 0,
+            window_start_ms: None,
+            windows: VecDeque::new(),
+            refused_age_ms: None,
             queue: VecDeque::new(),
             active: None,
             runs: VecDeque::new(),
@@ -141,6 +153,15 @@ impl Schedule {
         )
     }
 
+    /// Records the window of a scheduled run.
+    pub(crate) fn note_window(&mut self, due: Due) {
+        self.window_start_ms = self.window_start_ms.max(Some(due.at_ms));
+        self.windows.push_back(due);
+        if self.windows.len() > RUNS_KEPT_MAX {
+            self.windows.pop_front();
+        }
+    }
+
     /// Lists a run. Skipped times in a row share an item, so that they don't displace the runs.
     fn list_run(&mut self, run: Run) {
         if let Some(last) = self.runs.back_mut()
@@ -173,6 +194,25 @@ pub struct RunCounts {
     pub skipped: u64,
 }
 
+/// What some schedules take of a quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(crate) struct ScheduleUsage {
+    pub(crate) count: usize,
+    pub(crate) bytes: u64,
+}
+
+impl ScheduleUsage {
+    fn include(&mut self, schedule: &Schedule) {
+        self.count += 1;
+        self.bytes += schedule.spec_bytes;
+    }
+
+    pub(crate) fn exclude(&mut self, schedule: &Schedule) {
+        self.count -= 1;
+        self.bytes -= schedule.spec_bytes;
+    }
+}
+
 /// All schedules.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Schedules {
@@ -181,6 +221,10 @@ pub struct Schedules {
     wakes: BTreeSet<(u64, Arc<str>)>,
     /// An index: each followed name with the name of a follower.
     followers: BTreeSet<(Arc<str>, Arc<str>)>,
+    /// An index: each kept upload with the name of its schedule.
+    uploads: BTreeSet<(DatasetId, Arc<str>)>,
+    usage: ScheduleUsage,
+    usage_by_owner: BTreeMap<Name, ScheduleUsage>,
     /// The runs whose jobs are not forgotten. Workers can add details to a job, but not this.
     pub(crate) origins: BTreeMap<JobId, JobOrigin>,
     pub(crate) last_revision: u64,
@@ -258,6 +302,21 @@ impl Schedules {
             .collect()
     }
 
+    pub(crate) fn usage(&self) -> ScheduleUsage {
+        self.usage
+    }
+
+    pub(crate) fn owner_usage(&self, owner: &Name) -> ScheduleUsage {
+        self.usage_by_owner.get(owner).copied().unwrap_or_default()
+    }
+
+    /// Returns the schedule that keeps an upload for its runs.
+    pub(crate) fn find_by_upload(&self, dataset: DatasetId) -> Option<&Arc<Schedule>> {
+        let first: (DatasetId, Arc<str>) = (dataset, "".into());
+        let (upload, name) = self.uploads.range(first..).next()?;
+        self.get(name).filter(|_| *upload == dataset)
+    }
+
     /// Adds a schedule whose name is free.
     pub(crate) fn insert(&mut self, schedule: Arc<Schedule>) {
         let name: Arc<str> = Arc::from(schedule.spec.name.as_str());
@@ -267,11 +326,33 @@ impl Schedules {
         if let Some(followed) = schedule.follows() {
             self.followers.insert((followed.into(), Arc::clone(&name)));
         }
+        for upload in &schedule.uploads {
+            self.uploads.insert((*upload, Arc::clone(&name)));
+        }
+        self.usage.include(&schedule);
+        if let Some(owner) = schedule.owner() {
+            self.usage_by_owner
+                .entry(owner.clone())
+                .or_default()
+                .include(&schedule);
+        }
         self.by_name.insert(name, schedule);
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Option<Arc<Schedule>> {
         let (name, schedule) = self.by_name.remove_entry(name)?;
+        self.usage.exclude(&schedule);
+        if let Some(owner) = schedule.owner()
+            && let Some(usage) = self.usage_by_owner.get_mut(owner)
+        {
+            usage.exclude(&schedule);
+            if usage.count == 0 {
+                self.usage_by_owner.remove(owner);
+            }
+        }
+        for upload in &schedule.uploads {
+            self.uploads.remove(&(*upload, Arc::clone(&name)));
+        }
         if let Some(at_ms) = schedule.wake_at_ms() {
             self.wakes.remove(&(at_ms, Arc::clone(&name)));
         }
@@ -303,6 +384,16 @@ impl Schedules {
             .collect();
         for (name, reason) in affected {
             self.update(&name, |schedule| schedule.pause_reason = Some(reason));
+        }
+    }
+
+    /// Pauses all schedules after a restore. Their next windows must not reach back to the backup,
+    /// because runs may have covered that time.
+    pub(crate) fn note_restore(&mut self) {
+        let reason = "the masters come from a backup, which does not know what has run since";
+        self.pause_where(|_| Some(reason.to_owned()));
+        for schedule in self.by_name.values_mut() {
+            Arc::make_mut(schedule).window_start_ms = None;
         }
     }
 
@@ -350,6 +441,10 @@ impl Schedules {
         for schedule in self.iter() {
             rebuilt.insert(Arc::clone(schedule));
         }
-        rebuilt.wakes == self.wakes && rebuilt.followers == self.followers
+        rebuilt.wakes == self.wakes
+            && rebuilt.followers == self.followers
+            && rebuilt.uploads == self.uploads
+            && rebuilt.usage == self.usage
+            && rebuilt.usage_by_owner == self.usage_by_owner
     }
 }

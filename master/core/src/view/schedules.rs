@@ -81,6 +81,7 @@ fn is_overdue(schedule: &Schedule, now: ClusterTime) -> bool {
     schedule.ready_at_ms().is_some_and(|ready_at_ms| {
         now.latest_ms.saturating_sub(ready_at_ms) >= OVERDUE_AFTER_MS
             || has_run_ahead(schedule, now)
+            || was_chosen_ahead(schedule, now)
     })
 }
 
@@ -89,11 +90,22 @@ fn has_run_ahead(schedule: &Schedule, now: ClusterTime) -> bool {
     schedule.last_due_ms.saturating_sub(now.latest_ms) >= OVERDUE_AFTER_MS
 }
 
+/// Returns true if wrong clocks have chosen the next time, so that earlier ones do not run.
+fn was_chosen_ahead(schedule: &Schedule, now: ClusterTime) -> bool {
+    schedule.next_due_ms.is_some()
+        && schedule.chosen_at_ms.saturating_sub(now.latest_ms) >= OVERDUE_AFTER_MS
+}
+
 fn wait_reason(schedule: &Schedule, now: ClusterTime) -> Option<String> {
     let ready_at_ms = schedule.ready_at_ms()?;
     if has_run_ahead(schedule, now) {
         let reason = "its last due time is in the future: if the masters' clocks are right now, \
                       remove the schedule and put it again";
+        return Some(reason.to_owned());
+    }
+    if was_chosen_ahead(schedule, now) {
+        let reason = "the masters' clocks have gone back since its next time was chosen: if they \
+                      are right now, put the schedule again";
         return Some(reason.to_owned());
     }
     if ready_at_ms > now.latest_ms {

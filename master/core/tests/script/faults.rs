@@ -5,6 +5,7 @@
 //! - `rescues`, `terms ATTEMPT`, `reason JOB`, `overruled JOB`: queries
 //!
 //! Reports take `absent=PLACE,...`, `away=certain|maybe`, `answered`, `unbegun` and `stalled`.
+//! With `downloaded=BYTES`, worker 1 has pinned a side file in the first run.
 
 use std::fmt::Write;
 
@@ -12,7 +13,8 @@ use vivat_core::State;
 use vivat_core::command::{Command, Event};
 use vivat_core::health::{Checks, Watch};
 use vivat_shared::details::{
-    Absence, GrantTerms, NoCommandBegun, OverruledWorker, StoreAnswered, StoreOutage, WrongSetup,
+    Absence, DownloadHolder, GrantTerms, Inputs, NoCommandBegun, OverruledWorker, SideFilePin,
+    StoreAnswered, StoreOutage, WrongSetup,
 };
 use vivat_shared::health::{Stillness, Wait};
 use vivat_shared::run_time::RunReport;
@@ -66,6 +68,22 @@ pub(super) fn with_faults(mut run: RunReport, words: &Words<'_>) -> RunReport {
     }
     if words.has("wrong-setup") {
         run.details.add(&WrongSetup {});
+    }
+    if let Some(bytes) = words.options.get("downloaded") {
+        run.details.add(&DownloadHolder {
+            worker: 1,
+            retries: 0,
+        });
+        run.details.add(&SideFilePin {
+            bytes: words.value(bytes),
+            ..SideFilePin::default()
+        });
+    }
+    if let Some(count) = words.options.get("left-out") {
+        run.details.add(&Inputs {
+            failed: words.value(count),
+            ..Inputs::default()
+        });
     }
     if words.has("unbegun") {
         run.details.add(&NoCommandBegun {});

@@ -1,7 +1,8 @@
-//! Script lines about schedules and requests. Times are in seconds, and each tenth one is due.
+//! Script lines about schedules and requests. Times are in seconds. By default each tenth is due.
 //!
 //! ```text
-//! put-schedule NAME [now=TIME] [after=NAME] [zone=NAME] [all] [OPTIONS OF A JOB]
+//! put-schedule NAME [now=TIME] [after=NAME] [every=TIME] [zone=NAME] [all] [append=QUERY]
+//!              [OPTIONS OF A JOB]
 //! wake NAME TIME              what a leader proposes at that time
 //! fire NAME TIME [revision=N] what a late or wrong leader might propose
 //! pause NAME                  resume NAME TIME
@@ -14,25 +15,34 @@ use std::sync::Arc;
 
 use vivat_core::State;
 use vivat_core::command::{Advance, Command, DataCommand, FilledJob, ScheduleCommand};
-use vivat_core::schedules::{Calendar, next_command, skip_passed};
+use vivat_core::schedules::{Calendar, advance_for_put, next_command, skip_passed};
 use vivat_core::state::Schedule;
 use vivat_shared::details::Details;
+use vivat_shared::query::{APPEND, DELTA, PARTS_FORMAT};
 use vivat_shared::schedule::{Missed, ScheduleSpec, Trigger};
 use vivat_shared::submission::Submission;
 
 use super::{Runner, Words, build};
 
-const PERIOD_MS: u64 = 10_000;
+/// The multiples of so many milliseconds. Its cron line is that number.
+struct Periodic(u64);
 
-struct Periodic;
+impl Periodic {
+    fn new(schedule: &Schedule) -> Self {
+        match &schedule.spec.trigger {
+            Trigger::Cron(line) => Self(line.parse().unwrap()),
+            Trigger::After(_) => Self(10_000),
+        }
+    }
+}
 
 impl Calendar for Periodic {
     fn after(&self, time_ms: u64) -> Option<u64> {
-        Some((time_ms + 1).next_multiple_of(PERIOD_MS))
+        Some((time_ms + 1).next_multiple_of(self.0))
     }
 
     fn before(&self, time_ms: u64) -> Option<u64> {
-        time_ms.next_multiple_of(PERIOD_MS).checked_sub(PERIOD_MS)
+        time_ms.next_multiple_of(self.0).checked_sub(self.0)
     }
 }
 
@@ -74,6 +84,7 @@ impl Runner {
 
 pub fn command(words: &Words<'_>, state: &State) -> Option<Command> {
     let schedule = || state.schedules().get(words.at(1)).unwrap();
+    let calendar = || Periodic::new(schedule());
     let time_ms = || words.parse::<u64>(2) * 1_000;
     let command = match words.at(0) {
         "request" => {
@@ -91,13 +102,15 @@ pub fn command(words: &Words<'_>, state: &State) -> Option<Command> {
                 .into(),
             );
         }
-        "put-schedule" => put(words),
-        "wake" => next_command(schedule(), &Periodic, time_ms(), &|_| Ok(job(schedule()))).unwrap(),
+        "put-schedule" => put(words, state),
+        "wake" => {
+            next_command(schedule(), &calendar(), time_ms(), &|_| Ok(job(schedule()))).unwrap()
+        }
         "fire" => ScheduleCommand::Fire {
             revision: words.option("revision", schedule().revision),
-            due: Periodic.due(time_ms()),
+            due: calendar().due(time_ms()),
             advance: Advance {
-                next_due_ms: Periodic.after(time_ms()),
+                next_due_ms: calendar().after(time_ms()),
                 ..Advance::default()
             },
             job: Ok(job(schedule())),
@@ -107,12 +120,12 @@ pub fn command(words: &Words<'_>, state: &State) -> Option<Command> {
         },
         "resume" => ScheduleCommand::Resume {
             revision: schedule().revision,
-            advance: skip_passed(schedule(), &Periodic, time_ms()),
+            advance: skip_passed(schedule(), &calendar(), time_ms()),
         },
         "run" => ScheduleCommand::Run {
             revision: schedule().revision,
             key: words.key(3),
-            due: Periodic.due(time_ms()),
+            due: calendar().due(time_ms()),
             job: job(schedule()),
         },
         "remove-schedule" => ScheduleCommand::Remove,
@@ -129,14 +142,34 @@ fn job(schedule: &Schedule) -> Box<FilledJob> {
     })
 }
 
-fn put(words: &Words<'_>) -> ScheduleCommand {
-    let (trigger, next_due_ms) = match words.options.get("after") {
+fn put(words: &Words<'_>, state: &State) -> ScheduleCommand {
+    let period_ms = words.option("every", 10_u64) * 1_000;
+    let (trigger, calendar) = match words.options.get("after") {
         Some(name) => (Trigger::After((*name).to_owned()), None),
         None => (
-            Trigger::Cron(String::new()),
-            Periodic.after(words.option("now", 0_u64) * 1_000),
+            Trigger::Cron(period_ms.to_string()),
+            Some(Periodic(period_ms)),
         ),
     };
+    // With the word `late`, the leader has read the state before the schedule was there.
+    let former = state
+        .schedules()
+        .get(words.at(1))
+        .filter(|_| !words.has("late"))
+        .map(Arc::as_ref);
+    let advance = advance_for_put(
+        former.zip(former.map(Periodic::new).as_ref()),
+        calendar.as_ref(),
+        words.option("now", 0_u64) * 1_000,
+    );
+    let mut job = build::spec(&words.options);
+    if let Some(query) = words.options.get("append") {
+        for (name, value) in [(APPEND, "true"), (PARTS_FORMAT, DELTA), ("query", *query)] {
+            job.steps[0]
+                .parameters
+                .insert(name.to_owned(), value.to_owned());
+        }
+    }
     let spec = ScheduleSpec {
         name: words.at(1).to_owned(),
         trigger,
@@ -146,16 +179,13 @@ fn put(words: &Words<'_>) -> ScheduleCommand {
         } else {
             Missed::Last
         },
-        job: build::spec(&words.options),
+        job,
         submission: Submission::default(),
         details: Details::default(),
         line: String::new(),
     };
     ScheduleCommand::Put {
         spec: Arc::new(spec),
-        advance: Advance {
-            next_due_ms,
-            ..Advance::default()
-        },
+        advance,
     }
 }

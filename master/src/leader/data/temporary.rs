@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use vivat_core::command::{Command, DataCommand};
+use vivat_core::limits::OWNER_LEFT_RESULTS_MAX;
 use vivat_core::temporary;
 use vivat_shared::ids::DatasetId;
 
@@ -39,6 +40,7 @@ impl Leader {
         self.raft.read(|state| {
             let mut due = temporary::beyond_room(state, &disks);
             due.extend(temporary::unfetched(state, now_ms));
+            due.extend(temporary::surplus_results(state, OWNER_LEFT_RESULTS_MAX));
             let mut renewed = BTreeMap::new();
             for upload in temporary::unclaimed(state) {
                 let since = seen

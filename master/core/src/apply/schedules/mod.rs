@@ -138,6 +138,7 @@ fn skip(schedules: &mut Schedules, schedule: &Schedule, advance: &Advance, reaso
     let name = &schedule.spec.name;
     let skipped = schedules.update(name, |schedule| {
         schedule.next_due_ms = advance.next_due_ms;
+        schedule.chosen_at_ms = advance.chosen_at_ms;
         if schedule.follows().is_some() {
             return summarize(schedule.queue.drain(..).map(|queued| queued.due.at_ms));
         }

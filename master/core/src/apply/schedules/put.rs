@@ -34,15 +34,7 @@ pub(super) fn apply(
         return Err(not_yours(format!("schedule `{name}`")));
     }
     if let Trigger::After(followed) = &spec.trigger {
-        let first = state.schedules.get_for(&context.caller, followed)?;
-        if state
-            .schedules
-            .chain(&first.spec)
-            .any(|earlier| earlier.name == name)
-        {
-            let problem = format!("with `--after {followed}` it would wait for itself");
-            return Err(conflict(&former, problem));
-        }
+        check_followed(state, &context.caller, &former, followed)?;
     }
     let spec_bytes = postcard::experimental::serialized_size(spec).unwrap_or(usize::MAX) as u64;
     check_quota(state, owner.as_ref(), name, spec_bytes)?;
@@ -66,6 +58,10 @@ pub(super) fn apply(
             advance,
             "the schedule got other times",
         );
+    } else {
+        state
+            .schedules
+            .update(name, |schedule| bring_forward(schedule, advance));
     }
     let uploads = adopt_uploads(state, owner.as_ref(), spec, &former.uploads);
     let unused = &former.uploads - &uploads;
@@ -86,33 +82,64 @@ pub(super) fn apply(
     Ok(Reply::Done)
 }
 
+fn check_followed(
+    state: &State,
+    caller: &Caller,
+    schedule: &Schedule,
+    followed: &str,
+) -> Result<(), Rejection> {
+    let first = state.schedules.get_for(caller, followed)?;
+    // That owner could start an admin's job for any time, and could not remove their own schedule.
+    if let Some(other) = first.owner()
+        && caller.owner() != Some(other)
+    {
+        let problem =
+            format!("`{followed}` belongs to {other}: follow one of your own, or use `--cron`");
+        return Err(conflict(schedule, problem));
+    }
+    if state
+        .schedules
+        .chain(&first.spec)
+        .any(|earlier| earlier.name == schedule.spec.name)
+    {
+        let problem = format!("with `--after {followed}` it would wait for itself");
+        return Err(conflict(schedule, problem));
+    }
+    Ok(())
+}
+
+/// Corrects a next time that was chosen while the clocks were ahead.
+fn bring_forward(schedule: &mut Schedule, advance: &Advance) {
+    if advance.next_due_ms > Some(schedule.last_due_ms) {
+        schedule.next_due_ms = schedule.next_due_ms.min(advance.next_due_ms);
+        schedule.chosen_at_ms = advance.chosen_at_ms;
+    }
+}
+
 fn check_quota(
     state: &State,
     owner: Option<&Name>,
     name: &str,
     spec_bytes: u64,
 ) -> Result<(), Rejection> {
-    let (mut all, mut all_bytes) = (1, spec_bytes);
-    let (mut own, mut own_bytes) = (1, spec_bytes);
-    for other in state
-        .schedules
-        .iter()
-        .filter(|other| other.spec.name != name)
-    {
-        all += 1;
-        all_bytes += other.spec_bytes;
-        if owner.is_some() && other.owner() == owner {
-            own += 1;
-            own_bytes += other.spec_bytes;
+    let schedules = &state.schedules;
+    let mut all = schedules.usage();
+    let mut own = owner
+        .map(|owner| schedules.owner_usage(owner))
+        .unwrap_or_default();
+    if let Some(replaced) = schedules.get(name) {
+        all.exclude(replaced);
+        if owner.is_some() && replaced.owner() == owner {
+            own.exclude(replaced);
         }
     }
-    let limit = if own > OWNER_SCHEDULES_MAX {
+    let limit = if own.count >= OWNER_SCHEDULES_MAX {
         format!("{OWNER_SCHEDULES_MAX} schedules of one owner")
-    } else if own_bytes > OWNER_SCHEDULE_BYTES_MAX {
+    } else if own.bytes.saturating_add(spec_bytes) > OWNER_SCHEDULE_BYTES_MAX {
         format!("{OWNER_SCHEDULE_BYTES_MAX} bytes of the schedules of one owner")
-    } else if all > SCHEDULES_MAX {
+    } else if all.count >= SCHEDULES_MAX {
         format!("{SCHEDULES_MAX} schedules")
-    } else if all_bytes > SCHEDULE_BYTES_MAX {
+    } else if all.bytes.saturating_add(spec_bytes) > SCHEDULE_BYTES_MAX {
         format!("{SCHEDULE_BYTES_MAX} bytes of all schedules")
     } else {
         return Ok(());
@@ -122,13 +149,17 @@ fn check_quota(
 
 /// Returns the job that a removed schedule of this name still runs. The new one waits for it.
 fn orphaned_run(state: &State, owner: Option<&Name>, name: &str) -> Option<JobId> {
+    let origins = &state.schedules.origins;
     state
-        .schedules
-        .origins
+        .active
         .iter()
-        .filter(|(_, origin)| origin.schedule == name)
-        .filter_map(|(job, _)| state.job(*job))
-        .find(|job| job.active().is_some() && job.owner.as_ref() == owner)
+        .filter(|job| {
+            origins
+                .get(*job)
+                .is_some_and(|origin| origin.schedule == name)
+        })
+        .filter_map(|job| state.job(*job))
+        .find(|job| job.owner.as_ref() == owner)
         .map(|job| job.id)
 }
 

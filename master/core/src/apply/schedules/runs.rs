@@ -6,7 +6,7 @@ use vivat_shared::caller::Caller;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::compat::refused_run_text;
 use vivat_shared::dataset::SCHEME;
-use vivat_shared::details::ScheduledRun;
+use vivat_shared::details::{Inputs, ScheduledRun};
 use vivat_shared::ids::JobId;
 use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, Visibility};
 use vivat_shared::schedule::{Run, RunState, SkippedTimes};
@@ -17,7 +17,7 @@ use super::{changed, check_not_revoked, conflict};
 use crate::apply::effects::fail_job;
 use crate::apply::{Context, describe_job, submit_job};
 use crate::command::{Advance, Due, FilledJob, Rejection, Reply};
-use crate::limits::{QUEUED_RUNS_MAX, REASON_BYTES_MAX};
+use crate::limits::{QUEUED_RUNS_MAX, REASON_BYTES_MAX, REFUSED_JOB_INTERVAL_MS};
 use crate::schedules::summarize;
 use crate::state::{ActiveRun, Job, JobEnd, JobOrigin, Life, QueuedRun, Schedule, State};
 
@@ -46,9 +46,11 @@ pub(super) fn fire(
     let name = &schedule.spec.name;
     let schedules = &mut context.state.schedules;
     schedules.update(name, |schedule| {
+        schedule.note_window(due);
         if schedule.queue.pop_front().is_none() {
             schedule.last_due_ms = due.at_ms;
             schedule.next_due_ms = advance.next_due_ms;
+            schedule.chosen_at_ms = advance.chosen_at_ms;
         }
     });
     schedules.record_skipped(
@@ -139,6 +141,12 @@ fn submit(
     add_earlier_result(context.state, &mut spec);
     let job = submit_job::create(context, key, &spec)?;
     set_origin(context.state, schedule, job, due, false);
+    context
+        .state
+        .schedules
+        .update(&schedule.spec.name, |schedule| {
+            schedule.refused_age_ms = None
+        });
     activate(context.state, job, is_manual);
     // As with any submission, the job runs even if there is no room for what was typed.
     describe_job::apply(context, key, &filled.submission, &schedule.spec.details).ok();
@@ -166,6 +174,7 @@ fn add_earlier_result(state: &State, spec: &mut JobSpec) {
 }
 
 /// Records a refused run as a job that fails at once. So it is listed, and notifies like any other.
+/// The refusals that follow within [`REFUSED_JOB_INTERVAL_MS`] get no job.
 fn refuse(
     context: &mut Context<'_>,
     schedule: &Schedule,
@@ -174,6 +183,15 @@ fn refuse(
     mut reason: String,
 ) -> Reply {
     shorten(&mut reason, REASON_BYTES_MAX);
+    let detail = refused_run_text(&reason);
+    let age_ms = context.state.age_ms;
+    if schedule
+        .refused_age_ms
+        .is_some_and(|last_ms| age_ms.saturating_sub(last_ms) < REFUSED_JOB_INTERVAL_MS)
+    {
+        return refuse_without_job(context.state, schedule, due, detail);
+    }
+
     // The owner's quota may be the reason, so the job keeps little more than it needs to notify.
     let mut spec = spec.clone();
     spec.inputs.truncate(1);
@@ -184,19 +202,28 @@ fn refuse(
     }
     let key = free_key(context.state, schedule);
     let Ok(job) = submit_job::create_to_fail(context, &key, &spec) else {
-        let run = new_run(due, None, RunState::Refused, reason);
-        context.state.schedules.record(&schedule.spec.name, run);
-        return Reply::Done;
+        return refuse_without_job(context.state, schedule, due, detail);
     };
 
     set_origin(context.state, schedule, job, due, true);
     activate(context.state, job, false);
-    let detail = refused_run_text(&reason);
+    context
+        .state
+        .schedules
+        .update(&schedule.spec.name, |schedule| {
+            schedule.refused_age_ms = Some(age_ms);
+        });
     fail_job(context, job, FailureCause::Refused { detail });
     if let Some(Life::Ended(ended)) = context.state.job_mut(job).map(|job| &mut job.life) {
         ended.resume = None;
     }
     Reply::Job { job, created: true }
+}
+
+fn refuse_without_job(state: &mut State, schedule: &Schedule, due: Due, reason: String) -> Reply {
+    let run = new_run(due, None, RunState::Refused, reason);
+    state.schedules.record(&schedule.spec.name, run);
+    Reply::Done
 }
 
 fn set_origin(state: &mut State, schedule: &Schedule, job: JobId, due: Due, is_refused: bool) {
@@ -269,11 +296,21 @@ pub(in crate::apply) fn note_retry(state: &mut State, job: JobId) {
 }
 
 /// Records the end of a job in its schedule. A success makes the followers due.
+///
+/// A job that has left out inputs is a failed run, so that it raises the alarm. Its followers still
+/// run: it has written its output, and no retry would start them later.
 pub(in crate::apply) fn note_end(state: &mut State, job: JobId, end: &JobEnd) {
     let Some((_, origin)) = find_schedule(state, job) else {
         return;
     };
+    let left_out = state
+        .job(job)
+        .map_or(0, |job| job.details().sums::<Inputs>().failed);
     let (run_state, mut reason) = match end {
+        JobEnd::Succeeded if left_out > 0 => (
+            RunState::Failed,
+            format!("it has left out {left_out} of its inputs: see `vivat job show {job}`"),
+        ),
         JobEnd::Succeeded => (RunState::Succeeded, String::new()),
         JobEnd::Cancelled => (RunState::Cancelled, String::new()),
         JobEnd::Failed(failure) if origin.is_refused => {
@@ -290,7 +327,7 @@ pub(in crate::apply) fn note_end(state: &mut State, job: JobId, end: &JobEnd) {
         &origin.schedule,
         new_run(origin.due, Some(job), run_state, reason),
     );
-    if run_state != RunState::Succeeded {
+    if *end != JobEnd::Succeeded {
         return;
     }
 
