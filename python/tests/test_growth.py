@@ -145,5 +145,6 @@ def test_wide_summary_has_as_few_aggregates_as_a_narrow_one() -> None:
 
 
 def test_refusal_names_its_limit() -> None:
-    assert "at most 300" in sql(f"select {nest('abs(@)', '1', 400)}", code=2).stderr
+    for pattern in ("abs(@)", "case when 1 = 2 then 1 else @ end"):
+        assert "at most 300" in sql(f"select {nest(pattern, '1', 400)}", code=2).stderr
     assert "20000 terms" in sql(f"select {aliases('sum(v)', 20)} from 't.csv'", code=2).stderr

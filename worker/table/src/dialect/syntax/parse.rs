@@ -318,6 +318,8 @@ fn parse_one(all: &str, lines: &[&str], tokens: &[TokenWithSpan]) -> Result<Pars
         .and_then(|tree| parser.expect_token(&Token::EOF).map(|_| tree))
         .map_err(|error| match (error, foreign_syntax(tokens)) {
             (ParserError::RecursionLimitExceeded, _) => refused(&too_deep),
+            // Beyond its limit, the parser takes `case` for a name, and fails after it.
+            _ if case_depth(tokens) > DEPTH_MAX => refused(&too_deep),
             (_, Some((name, instead, place))) => {
                 Refusal::unsupported(name, instead).at(place).in_text(all)
             }
@@ -364,6 +366,20 @@ fn error_in_subquery(tokens: &[TokenWithSpan]) -> Option<ParserError> {
             let subquery = rest[..=closing_parenthesis(rest)?].to_vec();
             parser(subquery).parse_query().err()
         })
+}
+
+/// Returns how deeply `case` and parentheses are nested.
+fn case_depth(tokens: &[TokenWithSpan]) -> usize {
+    let (mut open, mut deepest) = (0_usize, 0);
+    for next in tokens.chunks(1) {
+        if begin_with(next, "case") || begin_with(next, "(") {
+            open += 1;
+        } else if begin_with(next, "end") || begin_with(next, ")") {
+            open = open.saturating_sub(1);
+        }
+        deepest = deepest.max(open);
+    }
+    deepest
 }
 
 fn operators(tokens: &[TokenWithSpan]) -> usize {
