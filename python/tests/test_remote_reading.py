@@ -14,9 +14,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import NamedTuple
 
+import masters
 import pytest
 from conftest import started
 from distant_store import Answer, DistantStore, Handler
+from waiting import wait_until
 
 from vivat.command import binary
 
@@ -259,31 +261,72 @@ def test_login_page_is_no_table(web: Web) -> None:
     assert "Please log in" in run("sql", f"from '{page}'")
     assert "Please log in" in run("sql", f"from '{web.url(Habits())}'", "--format=text")
 
+    web.file = b"<title>Login</title>\n<p>log in</p>"
+    assert "HTML page" in run("sql", f"from '{web.url(Habits())}'", fails=True)
+
     web.file = b"<FORM>,<DATE>\n1,2\n"
     assert count(web.url(Habits())) == 1
 
 
+def run_on_two_workers(web: Web, access: list[str], jobs: Iterator[int], *words: str) -> str:
+    # On a busy machine, one worker may take all tasks of a job.
+    for job in itertools.islice(jobs, 10):
+        web.requests.clear()
+        printed = run(*access, *words)
+        attempts = json.loads(run(*access, "job", "timeline", f"job-{job}", "-ojson"))
+        if len({row["worker"] for row in attempts if row["kind"] not in ("plan", "commit")}) == 2:
+            return printed
+    pytest.fail("no job has run tasks on both workers")
+
+
 def test_all_workers_read_the_answer_that_the_plan_has_got(web: Web, tmp_path: Path) -> None:
     feed, side = Habits(change="grows"), Habits(change="rewritten")
-    urls = [web.url(feed, f"{number}.csv") for number in range(4)]
-    each = ["each", *urls, f"--side-file=side={web.url(side)}", f"--output={tmp_path}/out"]
-    each += ["--stdout={name}", "--overwrite", "--split-size=1", "--policy=round-robin"]
+    common = [web.url(feed, f"{number}.txt") for number in range(4)]
+    common += [f"--side-file=side={web.url(side)}", "--split-size=1"]
+    common += ["--policy=round-robin", "--timeout=2m"]
+    jobs = itertools.count(1)
+    named = [f"--output={tmp_path}/named", "--overwrite", "--stdout={name}"]
     with contextmanager(started)(tmp_path / "dir", workers=2) as cluster:
         access = [f"--cluster={cluster.address}", f"--identity={cluster.identity}"]
-        # On a busy machine, one worker may take all tasks of a job.
-        for job in range(1, 10):
-            web.requests.clear()
-            run(*each, *access, "--timeout=2m", "--", "cat", "{}", "side")
-            tasks = run("job", "timeline", f"job-{job}", *access, "-ojson")
-            if "worker-1" in tasks and "worker-2" in tasks:
-                break
-        else:
-            pytest.fail("no job has run on both workers")
+        for name, verb, rest in [
+            ("named", ["each"], [*named, "--", "cat", "{}", "side"]),
+            ("unnamed", ["each"], ["--", "cat", "{}", "side"]),
+            ("shuffle", ["run", "exec"], ["-pmapper=cat - side", "-preducer=cat"]),
+        ]:
+            text = run_on_two_workers(web, access, jobs, *verb, *common, *rest)
+            text += "".join(path.read_text() for path in tmp_path.glob(f"{name}/*.txt"))
 
-    assert web.requests == {feed: 4, side: 1}
-    texts = [path.read_text() for path in (tmp_path / "out").rglob("*.csv*")]
-    assert sorted(text.count("grows") for text in texts) == [11, 12, 13, 14]
-    assert {text.count("rewritten,10,11") for text in texts} == {10}
+            assert web.requests == {feed: 4, side: 1}, name
+            assert [text.count(f"grows,{rows},") for rows in range(11, 15)] == [11, 12, 13, 14]
+            assert text.count("rewritten") == text.count("rewritten,10,11") == 40
+
+
+def test_side_file_has_the_version_of_the_plan_or_the_job_fails(web: Web) -> None:
+    def each(habits: Habits, fails: bool) -> str:
+        side = f"--side-file=side={web.url(habits)}"
+        return run("each", __file__, side, "--", "cat", "side", fails=fails)
+
+    assert "never,10,10" in each(Habits("served", version="tag"), fails=False)
+    # The plan's two requests get one version, and the next three get another.
+    assert "changed" in each(Habits("served", version="tag", change="late"), fails=True)
+    # A plan without a version would leave each worker to fetch its own.
+    assert "plan-0" in each(Habits(encoding="br"), fails=True)
+
+
+def test_lost_side_file_is_not_replaced_by_another_until_a_retry(web: Web, tmp_path: Path) -> None:
+    side = f"--side-file=side={web.url(Habits(change='rewritten'))}"
+    # The first answer holds the task until its worker is killed.
+    mapper = "-pmapper=sh -c 'grep -q ,11 side && sleep 60; cat - side'"
+    with masters.started(tmp_path) as cluster:
+        output = f"--output={tmp_path}/out"
+        cluster.run("submit", "exec", __file__, side, mapper, "-preducer=cat", output)
+        wait_until(lambda: "map" in cluster.run("job", "timeline", "job-1").stdout, "a map")
+        cluster.kill("worker")
+        cluster.spawn("worker", "worker", f"--cluster={cluster.address}", "--listen=127.0.0.1:0")
+
+        assert "changed" in cluster.run("job", "wait", "job-1", exit=1).stderr
+        cluster.run("job", "retry", "job-1")
+        cluster.run("job", "wait", "job-1")
 
 
 def test_object_that_google_would_decompress_is_read(store: DistantStore) -> None:

@@ -158,6 +158,18 @@ def test_wrong_setup_fails_at_once_with_the_exit_code_of_release_0_5(
     assert "docs/store-settings.md" in ended.stderr
 
 
+def test_wrong_bucket_is_a_mistake_in_the_url(cloud: Cloud) -> None:
+    said = cloud.read(KEYS, url="s3://b`b/in.csv", fails=True)
+    assert "the name of a bucket" in said and "check the URL" in said
+    assert "setting" not in said
+
+
+def test_web_identity_is_a_role_that_keeps_its_region(cloud: Cloud) -> None:
+    role = "AWS_WEB_IDENTITY_TOKEN_FILE=token AWS_ROLE_ARN=a AWS_PROFILE=login"
+    said = cloud.read(f"{role} AWS_ENDPOINT_URL_STS=https://sts.invalid", fails=True)
+    assert "does not count with a role: set AWS_REGION" in said
+
+
 def test_line_ends_and_mistakes_in_unused_settings_do_no_harm(cloud: Cloud) -> None:
     unused = "AWS_WEB_IDENTITY_TOKEN_FILE=gone AWS_TIMEOUT=x AWS_PROFILE=typo"
     assert "no AWS profile" in cloud.read(f"{KEYS} AWS_ACCESS_KEY_ID=own\n AWS_REGION= {unused}")

@@ -132,10 +132,32 @@ def test_list_of_a_merge_needs_a_header_and_no_blanks() -> None:
     Path("padded.csv").write_text(f"name,id\n{rows}a, 42\n")
     query = "select code from 'lake' where code not in ({})".format
     merge = [*INTO, "--merge-on=code", "--delete-where=true", "--split-size=128KiB"]
-    assert "add --no-header" in quiet(query("from 'mail.csv'"), *merge, code=1)
+    said = quiet(query("from 'mail.csv'"), *merge, code=1)
+    assert said.index("header = true") < said.index("add --no-header")
     assert "' 42' with blanks" in quiet(query("select id from 'padded.csv'"), *merge, code=2)
     quiet(query("select trim(cast(id as text)) from 'padded.csv'"), *merge)
     assert removed() == set(CODES) - {"42"}
+
+
+@pytest.mark.parametrize(("first", "more"), [("77", 0), ("0043", 30_000), ("word ", 0)])
+def test_number_with_blanks_is_refused_in_lists_and_keys(first: str, more: int) -> None:
+    rows = "".join(f"{number}\n" for number in range(100_000, 100_000 + more))
+    Path("ids.csv").write_text(f"id\n{first}\n{rows}42 \n")
+    others = "from 'lake' where code not in (select id from 'ids.csv')"
+    changes = "select {} as code, 6 as n, date '2026-01-02' as day from 'ids.csv'".format
+    merge = [*INTO, "--merge-on=CODE"]
+    for words in [[f"delete {others}"], [others, *merge], [changes("id"), *merge]]:
+        assert "'42 ' with blanks" in quiet(*words, "--split-size=128KiB", code=2), words
+    assert "replaces 1" in quiet(changes("trim(cast(id as text))"), *merge)
+
+
+def test_blanks_may_be_in_words_and_be_kept_on_purpose() -> None:
+    Path("words.csv").write_text("code,n,day\nword ,1,2026-01-02\n")
+    Path("ids.csv").write_text("code,n,day\n0043 ,1,2026-01-02\n")
+    quiet("from 'words.csv'", *INTO, "--merge-on=code")
+    quiet("select substr(code, 1) as code, n, day from 'ids.csv'", *INTO, "--merge-on=code")
+    padded = "select code from 'words.csv' union select substr(code, 1) from 'ids.csv'"
+    assert "removes 2 rows" in quiet(f"delete from 'lake' where code in ({padded})")
 
 
 def test_merge_misses_a_column_also_if_the_sample_gives_no_plan() -> None:

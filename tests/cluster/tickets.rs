@@ -142,6 +142,22 @@ impl Lent {
         fetched.expect_err("there is no such segment")
     }
 
+    /// Does the same for a download of that job.
+    fn read_download(&self, who: &str, ticket: Bytes) -> Status {
+        let holder = self.block.holders.first().expect("a worker has it");
+        let request = v1::ReadDownloadRequest {
+            job: 7,
+            ticket,
+            ..v1::ReadDownloadRequest::default()
+        };
+        let read = self.runtime.block_on(async {
+            let channel = channel(&holder.address, &self.transport(who), Dialled::Worker);
+            let mut client = SegmentServiceClient::new(channel);
+            client.read_download(request).await
+        });
+        read.expect_err("there is no such download")
+    }
+
     /// Starts reading the block from the worker.
     async fn open(
         &self,
@@ -373,6 +389,8 @@ fn worker_without_a_reduce_of_the_job_gets_no_segments() {
         (ticket("third", 7), Code::PermissionDenied),
         (ticket("other", 7), Code::NotFound),
     ] {
+        let refused = lent.read_download(OTHER, ticket.clone());
+        assert_eq!(refused.code(), code, "{refused}");
         let refused = lent.fetch_segment(OTHER, ticket);
         assert_eq!(refused.code(), code, "{refused}");
     }

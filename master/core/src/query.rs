@@ -10,7 +10,7 @@ use vivat_shared::attempt::{
 };
 use vivat_shared::compat;
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock};
-use vivat_shared::details::{Details, DownloadHolder, DownloadSource, ScheduledRun};
+use vivat_shared::details::{Details, DownloadHolder, DownloadSource, ScheduledRun, SideFilePin};
 use vivat_shared::features::Feature;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{
@@ -45,6 +45,7 @@ pub struct Reconciliation {
 fn download_sources(state: &State, job: &Job, reader: WorkerId) -> Vec<DownloadSource> {
     let holders = job.reported.lasting.all::<DownloadHolder>();
     holders
+        .filter(|holder| holder.retries == job.retries)
         .filter_map(|holder| state.worker(WorkerId(holder.worker)))
         .filter(|holder| holder.id != reader && holder.is_registered())
         .map(|holder| DownloadSource {
@@ -76,6 +77,7 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
     };
     details.extend(grant_terms(state, job, attempt.task, granted.worker.worker));
     details.extend(download_sources(state, job, granted.worker.worker));
+    details.extend(job.reported.planned::<SideFilePin>());
     let work = match kind {
         TaskKind::Plan if has_stages => Work::PlanStages(PlanWork {
             datasets: job.datasets.clone(),

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use crate::script;
 use vivat_core::State;
 use vivat_core::snapshot::{SnapshotError, decode, encode};
+use vivat_shared::details::{DownloadSource, SideFilePin};
 
 pub fn scripts() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
@@ -96,6 +97,38 @@ fn task_that_is_handed_back_until_its_numbers_are_used_up_fails_its_job() {
     assert!(last.contains("job-1 ended"), "{last}");
     let shown = runner.run("show job-1");
     assert!(shown.contains("used up"), "{shown}");
+}
+
+#[test]
+fn grants_have_the_pins_of_the_accepted_plan_and_the_holders_of_their_run() {
+    let mut runner = script::Runner::default();
+    let mut grant_after = |lines: &str, attempt: &str| {
+        for line in lines.lines() {
+            runner.run(line.trim());
+        }
+        let grant = vivat_core::assignment(runner.state(), attempt.parse().unwrap());
+        grant.unwrap().details
+    };
+    let first_run = "open 1
+        register alpha
+        register beta
+        raise-level 5
+        submit feed reducers=1
+        assign worker-1 job-1.0.0.plan-0
+        handed-back worker-1 job-1.0.0.plan-0.1 downloaded=7
+        assign worker-1 job-1.0.0.plan-0
+        chunk worker-1 job-1.0.0.plan-0.2 0 splits=1
+        planned worker-1 job-1.0.0.plan-0.2 downloaded=8
+        assign worker-2 job-1.0.0.map-0";
+    let details = grant_after(first_run, "job-1.0.0.map-0.1");
+    assert_eq!(details.get::<SideFilePin>().unwrap().bytes, 8);
+    assert!(details.get::<DownloadSource>().is_some());
+
+    let retry = "cancel job-1
+        retry first job-1
+        assign worker-2 job-1.0.0.plan-0";
+    let details = grant_after(retry, "job-1.0.0.plan-0.3");
+    assert_eq!(details.get::<DownloadSource>(), None);
 }
 
 /// Commands that create everything that a state can contain.

@@ -55,6 +55,37 @@ impl Detail for DownloadTicket {
     const RULE: Rule = Rule::ONE;
 }
 
+/// The version of a side file on the web that a job's first accepted plan has seen. Masters pass
+/// this on with each grant, and no task uses another version.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct SideFilePin {
+    /// Its position among the job's side files.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// How often the job had been retried.
+    #[prost(uint32, tag = "2")]
+    pub retries: u32,
+    /// Its size.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// The checksum of all bytes, if tasks read a copy.
+    #[prost(fixed32, optional, tag = "4")]
+    pub crc32c: Option<u32>,
+    /// Otherwise a hash of its version. The versions themselves might not fit into the details.
+    #[prost(fixed64, tag = "5")]
+    pub version_hash: u64,
+}
+
+impl Detail for SideFilePin {
+    const KIND: &'static str = "pins-of-side-files";
+    const RULE: Rule = Rule::list(u8::MAX).with_scope(Scope::Step);
+
+    fn key(&self) -> String {
+        // The pins of the oldest run are dropped first.
+        format!("{:08x}{:02x}", !self.retries, self.number)
+    }
+}
+
 /// An attempt has failed on a store's setting or a server's certificate, so it would fail again on
 /// the same worker. `apply` acts on this from level 5 on.
 #[derive(Clone, PartialEq, Eq, Message)]

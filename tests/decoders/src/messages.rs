@@ -39,7 +39,7 @@ pub const DETAILS: Target = Target::new("error_details", details, detail_values)
 type Check = fn(&[u8]);
 
 /// First the messages with a domain type, then those that are read field by field.
-const CHECKS: [Check; 159] = [
+const CHECKS: [Check; 161] = [
     |bytes| both::<v1::JobSpec, JobSpec>(bytes),
     |bytes| both::<v1::Job, JobView>(bytes),
     |bytes| both::<v1::JobFailure, JobFailure>(bytes),
@@ -80,6 +80,8 @@ const CHECKS: [Check; 159] = [
     message::<v1::WatchSegmentsResponse>,
     message::<v1::FetchSegmentsRequest>,
     message::<v1::FetchSegmentsResponse>,
+    message::<v1::ReadDownloadRequest>,
+    message::<v1::ReadDownloadResponse>,
     message::<v1::ProbeSegmentsRequest>,
     message::<v1::ProbeSegmentsResponse>,
     message::<raft::AppendEntriesRequest>,

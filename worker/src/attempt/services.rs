@@ -16,6 +16,7 @@ use vivat_shared::ids::JobId;
 use vivat_shared::networks::Networks;
 
 use super::broadcast::Broadcasts;
+use super::downloads::FailedPlanners;
 use super::masks::MaskCache;
 use super::programs::{BuiltProgram, Programs};
 use super::secrets::MissingSecrets;
@@ -58,6 +59,7 @@ pub(crate) struct Services {
     pub(crate) downloads: Downloads,
     /// The channels over which it reads the downloads of other workers.
     pub(super) planners: Arc<Holders>,
+    pub(super) failed_planners: Arc<FailedPlanners>,
 }
 
 /// What [`Services`] are created from.
@@ -104,6 +106,7 @@ impl Services {
             masks: MaskCache::default(),
             downloads: Downloads::new(move |job| dir.job_scratch(job)),
             planners: Arc::new(Holders::new(config.transport)),
+            failed_planners: Arc::default(),
         }
     }
 

@@ -2,6 +2,8 @@
 //!
 //! A file that this machine can read by its path is read in place. A file in a dataset or at a URL
 //! is copied to the job's scratch directory, and deleted with the job.
+//!
+//! The plan pins the version of each file on the web. A worker that cannot get that version fails.
 
 use std::collections::HashMap;
 use std::fs::{self, File, Permissions};
@@ -11,16 +13,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use vivat_engine::{InputOpener, InputReader};
+use vivat_engine::{InputError, InputOpener, InputProblem, InputReader};
 use vivat_files::datasets::PlannedFile;
 use vivat_files::remote::{Location, Scheme};
 use vivat_files::source::list_remote;
 use vivat_mapreduce::SideFiles;
-use vivat_shared::attempt::InputFile;
+use vivat_shared::attempt::{InputFile, InputOrigin};
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::SideFilePin;
 use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::job::{SideFile, is_url};
 use vivat_shared::limits::STREAM_CHUNK_BYTES;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::Attempt;
 use super::fault::Fault;
@@ -34,18 +38,46 @@ type FetchedFiles = Arc<Mutex<Option<Arc<SideFiles>>>>;
 /// The side files of running jobs. The first attempt that needs them fetches them.
 #[derive(Debug, Default)]
 pub(super) struct SideFileCache {
-    jobs: Mutex<HashMap<(JobId, u32), FetchedFiles>>,
+    jobs: Mutex<HashMap<(JobId, u64), FetchedFiles>>,
 }
 
 impl SideFileCache {
     fn of_job(&self, grant: &Grant) -> FetchedFiles {
-        let job = (grant.attempt.job(), grant.retries);
+        let job = (grant.attempt.job(), cache_key(grant));
         self.jobs.lock().entry(job).or_default().clone()
     }
 
     pub(super) fn forget(&self, jobs: &[JobId]) {
         self.jobs.lock().retain(|(job, _), _| !jobs.contains(job));
     }
+}
+
+/// Returns the pins that an attempt was granted, or has made itself.
+fn pins(grant: &Grant) -> Vec<SideFilePin> {
+    let mut pins: Vec<SideFilePin> = grant.details.all().collect();
+    pins.extend(grant.report.lock().details.all::<SideFilePin>());
+    pins.retain(|pin| pin.retries == grant.retries);
+    pins
+}
+
+fn find_pin(grant: &Grant, number: usize) -> Option<SideFilePin> {
+    pins(grant)
+        .into_iter()
+        .find(|pin| pin.number == number as u64)
+}
+
+/// Tells an attempt's copies from those of an earlier run, and of a plan that was not accepted.
+fn cache_key(grant: &Grant) -> u64 {
+    pins(grant)
+        .iter()
+        .fold(grant.retries.into(), |key: u64, pin| {
+            let words = [
+                key,
+                pin.bytes,
+                pin.crc32c.map_or(pin.version_hash, u64::from),
+            ];
+            xxh3_64(words.map(u64::to_le_bytes).as_flattened())
+        })
 }
 
 const SIDE_FILE: &str = "a side file";
@@ -91,11 +123,11 @@ fn fetch_side_file(
         .dir
         .job_scratch(attempt.id.job())
         .map_err(attempt.disk_fault(SIDE_FILE))?;
-    let path = scratch.join(format!("side-{number}-{}", attempt.grant.retries));
+    let path = scratch.join(format!("side-{number}-{:x}", cache_key(attempt.grant)));
     let dataset = attempt.grant.side_datasets.get(number).copied().flatten();
     let (mut reader, bytes) = match dataset {
         Some(dataset) => open_dataset_file(attempt, dataset, display)?,
-        None => open_url(attempt, file)?,
+        None => open_url(attempt, number, file)?,
     };
     let new = path.with_extension("new");
     let mut copy = File::create(&new).map_err(attempt.disk_fault(SIDE_FILE))?;
@@ -147,24 +179,72 @@ pub(crate) fn open_dataset_file(
     Ok((reader, file.bytes))
 }
 
-pub(crate) fn describe_url(attempt: &Attempt<'_>, file: &SideFile) -> Result<InputFile, Fault> {
+/// Looks at a side file. Fails if another version of it is pinned.
+pub(crate) fn describe_url(
+    attempt: &Attempt<'_>,
+    number: usize,
+    file: &SideFile,
+) -> Result<InputFile, Fault> {
+    let (grant, display) = (attempt.grant, &file.location.display);
     let listed = list_remote(&attempt.stores(), &file.location, &attempt.waiting())
         .map_err(|cause| attempt.unless_stopped(cause))?;
-    Ok(single_file(listed, &file.location.display)?.file)
+    let found = single_file(listed, display)?.file;
+    if find_pin(grant, number).is_some_and(|pin| pin != new_pin(grant, number, &found)) {
+        let changed = InputError::Problem(InputProblem::VersionChanged);
+        return Err(reader_fault(display, changed));
+    }
+    Ok(found)
 }
 
-/// Lets a plan download the side files that need a copy, so that all workers get the same bytes.
-pub(crate) fn download_side_files(attempt: &Attempt<'_>) {
-    for file in &attempt.spec.side_files {
-        if Location::parse(&file.location.path).is_ok_and(|url| url.scheme == Scheme::Web) {
-            let _told_by_tasks = describe_url(attempt, file);
+/// Lets a plan pin the side files on the web, unless an earlier plan has done that.
+pub(crate) fn pin_side_files(attempt: &Attempt<'_>) -> Result<(), Fault> {
+    let grant = attempt.grant;
+    for (number, file) in attempt.spec.side_files.iter().enumerate() {
+        let url = Location::parse(&file.location.path);
+        if url.is_ok_and(|url| url.scheme == Scheme::Web) && find_pin(grant, number).is_none() {
+            let found = describe_url(attempt, number, file)?;
+            grant.tell(&new_pin(grant, number, &found));
         }
+    }
+    Ok(())
+}
+
+fn new_pin(grant: &Grant, number: usize, file: &InputFile) -> SideFilePin {
+    let version_hash = if let (InputOrigin::Remote { version }, None) = (&file.origin, file.sample)
+    {
+        xxh3_64(version.as_bytes())
+    } else {
+        0
+    };
+    SideFilePin {
+        number: number as u64,
+        retries: grant.retries,
+        bytes: file.bytes,
+        crc32c: file.sample,
+        version_hash,
     }
 }
 
-fn open_url(attempt: &Attempt<'_>, file: &SideFile) -> Result<(Box<dyn InputReader>, u64), Fault> {
+fn open_url(
+    attempt: &Attempt<'_>,
+    number: usize,
+    file: &SideFile,
+) -> Result<(Box<dyn InputReader>, u64), Fault> {
     let display = file.location.display.as_str();
-    let planned = describe_url(attempt, file)?;
+    let planned = match find_pin(attempt.grant, number).filter(|pin| pin.crc32c.is_some()) {
+        // A listing might find the copy of a plan that was not accepted.
+        Some(pin) => InputFile {
+            path: file.location.path.clone(),
+            display: display.to_owned(),
+            bytes: pin.bytes,
+            origin: InputOrigin::Remote {
+                version: String::new(),
+            },
+            header: Vec::new(),
+            sample: pin.crc32c,
+        },
+        None => describe_url(attempt, number, file)?,
+    };
     let mut reader = Opener::new(attempt)
         .open(&planned)
         .map_err(|error| reader_fault(display, error))?;

@@ -33,29 +33,23 @@ pub(crate) fn input_fingerprint(
             &relisted
         }
     };
-    // All are described before one without a version ends this: the plan thereby downloads those
-    // that need a copy. A dataset never changes, and the job is bound to its id.
-    let side_files: Vec<_> = attempt
-        .spec
-        .side_files
-        .iter()
-        .filter(|file| file.location.dataset().is_none())
-        .map(|file| describe_side_file(attempt, file))
-        .collect();
     let mut hash = Xxh3::new();
     for input in inputs {
         hash_file(&mut hash, &input.file)?;
     }
-    for file in side_files {
-        hash_file(&mut hash, &file?)?;
+    for (number, file) in attempt.spec.side_files.iter().enumerate() {
+        // A dataset never changes, and the job is bound to its id.
+        if file.location.dataset().is_none() {
+            hash_file(&mut hash, &describe_side_file(attempt, number, file)?)?;
+        }
     }
     Some(hash.digest())
 }
 
-fn describe_side_file(attempt: &Attempt<'_>, file: &SideFile) -> Option<InputFile> {
+fn describe_side_file(attempt: &Attempt<'_>, number: usize, file: &SideFile) -> Option<InputFile> {
     let location = &file.location;
     if is_url(&location.path) {
-        return describe_url(attempt, file).ok();
+        return describe_url(attempt, number, file).ok();
     }
     let path = Path::new(&location.path);
     attempt.services.rules.file(path, &location.display).ok()?;

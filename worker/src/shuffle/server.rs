@@ -120,9 +120,9 @@ impl SegmentService for SegmentServer {
             let mut number = 0;
             // A reader that has vanished sends no more requests.
             while let Ok(Some(request)) = orders.message().await {
-                let admitted = check
-                    .as_mut()
-                    .map_or(Ok(()), |it| it.admit(JobId(request.job), &request.ticket));
+                let admitted = check.as_mut().map_or(Ok(()), |check| {
+                    check.admit(JobId(request.job), &request.ticket)
+                });
                 let answered = match admitted {
                     Ok(()) => answer(&dir, &turns, number, request, &answers).await,
                     Err(refusal) => Err(refusal),
@@ -211,6 +211,7 @@ impl SegmentService for SegmentServer {
             bytes: piece.stat.bytes,
             crc32c: piece.crc32c,
             version: piece.stat.version,
+            has_ranges: piece.has_ranges,
         }))
     }
 

@@ -4,8 +4,10 @@
 //! and a task of a stage. So the work alone does not tell which function it needs.
 
 use vivat_shared::attempt::{Outcome, Work};
+use vivat_shared::ids::TaskKind;
 use vivat_shared::job::StepKind;
 
+use crate::attempt::side_files::pin_side_files;
 use crate::attempt::{Attempt, Fault};
 use crate::fetched::Fetched;
 use crate::inputs::splits::SendChunk;
@@ -26,6 +28,9 @@ pub(super) fn dispatch(
 ) -> Result<Outcome, Fault> {
     use StepKind::{PerInput, Query, Shuffle};
 
+    if attempt.id.task.kind == TaskKind::Plan {
+        pin_side_files(attempt)?;
+    }
     match (attempt.kind, &attempt.grant.work) {
         (
             Shuffle,

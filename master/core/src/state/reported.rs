@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::compat::{self, Figures};
-use vivat_shared::details::{Details, KeyedRequest, Scope};
+use vivat_shared::details::{Detail, Details, KeyedRequest, Scope};
 use vivat_shared::ids::{JobId, TaskKind};
 use vivat_shared::job::StepKind;
 use vivat_shared::limits::{COUNTERS_MAX, NAME_BYTES_MAX};
@@ -112,6 +112,11 @@ impl Reported {
 
     pub(crate) fn drop_kept_round(&mut self) {
         self.kept = RoundReports::default();
+    }
+
+    /// Returns the details of a kind that only plans tell, the oldest first.
+    pub(crate) fn planned<D: Detail>(&self) -> impl Iterator<Item = D> {
+        self.earlier.all().chain(self.current.plan.all())
     }
 
     /// Returns all details that have arrived as such.

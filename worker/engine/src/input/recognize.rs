@@ -73,15 +73,8 @@ pub(super) fn refuse_web_page(file: &InputFile, front: &[u8]) -> Result<(), Inpu
 
 /// Returns true if the first tag after comments and an XML declaration begins a page.
 fn begins_html(front: &[u8]) -> bool {
-    const TAGS: [&str; 7] = [
-        "<!doctype html",
-        "<html",
-        "<head",
-        "<body",
-        "<meta",
-        "<script",
-        "<form",
-    ];
+    const TAGS: &str = "body br center div form h1 h2 h3 head hr html iframe link \
+                        meta noscript p pre script style table title";
     let text = String::from_utf8_lossy(front).to_ascii_lowercase();
     let mut rest = text.trim_start_matches('\u{FEFF}').trim_start();
     while let Some((_, after)) = [("<!--", "-->"), ("<?xml", "?>")]
@@ -91,12 +84,15 @@ fn begins_html(front: &[u8]) -> bool {
         rest = after.trim_start();
     }
     // Some tables name their columns like `<FORM>,<DATE>`.
-    TAGS.into_iter()
-        .filter_map(|tag| rest.strip_prefix(tag))
-        .any(|after| match after.strip_prefix('>') {
-            Some(content) => !content.starts_with([',', ';', '\t', '|']),
-            None => after.starts_with(char::is_whitespace),
-        })
+    TAGS.split(' ')
+        .chain(["!doctype html"])
+        .filter_map(|tag| rest.strip_prefix('<')?.strip_prefix(tag))
+        .any(
+            |after| match after.trim_start_matches('/').strip_prefix('>') {
+                Some(content) => !content.starts_with([',', ';', '\t', '|']),
+                None => after.starts_with(char::is_whitespace),
+            },
+        )
 }
 
 #[cfg(test)]
@@ -128,6 +124,23 @@ mod tests {
             ("", None),
         ] {
             assert_eq!(format_of(front.as_bytes()), expected, "{front}");
+        }
+    }
+
+    #[test]
+    fn page_needs_no_html_tag() {
+        for page in [
+            "<title>Login",
+            "<H1>No",
+            "<div id=a>",
+            "<br />\n",
+            "<br/>",
+            "<link rel",
+        ] {
+            assert!(begins_html(page.as_bytes()), "{page}");
+        }
+        for table in ["<TITLE>,<DATE>", "<price>\n1", "title\n<div>"] {
+            assert!(!begins_html(table.as_bytes()), "{table}");
         }
     }
 }

@@ -47,7 +47,7 @@ pub struct Values {
     /// How many values look like numbers or dates.
     count: u64,
     others: Option<Box<OtherValues>>,
-    /// The first value with blanks around it.
+    /// The first number with blanks around it, or else the first such value.
     padded: Option<String>,
     /// The first word for a missing value.
     missing_word: Option<String>,
@@ -83,6 +83,15 @@ fn keep_first(first: &mut Option<String>, text: Option<&str>) {
     }
 }
 
+/// Returns true for a number, and for a code like `0042`.
+fn is_like_number(field: &str) -> bool {
+    let text = field.trim_ascii();
+    text.ends_with(|last: char| last.is_ascii_digit())
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_digit() || b"+-.".contains(&byte))
+}
+
 impl Values {
     /// Returns values that have this type, and keep it as long as only such values are added.
     #[must_use]
@@ -98,7 +107,7 @@ impl Values {
     pub fn add(&mut self, field: &str) {
         let text = field.trim_ascii();
         if text.len() < field.len() && !text.is_empty() {
-            keep_first(&mut self.padded, Some(field));
+            self.add_padded(field);
         }
         if self.plain.is_text() || text.is_empty() {
             return;
@@ -110,6 +119,12 @@ impl Values {
         } else {
             self.add_other(text);
         }
+    }
+
+    fn add_padded(&mut self, field: &str) {
+        self.padded
+            .take_if(|known| !is_like_number(known) && is_like_number(field));
+        keep_first(&mut self.padded, Some(field));
     }
 
     #[cold]
@@ -140,7 +155,9 @@ impl Values {
         self.plain.merge(later.plain);
         self.count += later.count;
         keep_first(&mut self.missing_word, later.missing_word.as_deref());
-        keep_first(&mut self.padded, later.padded.as_deref());
+        if let Some(field) = &later.padded {
+            self.add_padded(field);
+        }
         if let Some(others) = &later.others {
             self.others.get_or_insert_default().merge(others);
         }
@@ -158,10 +175,22 @@ impl Values {
         self.plain.is_text() || self.others.is_some()
     }
 
-    /// Returns the first value with blanks around it.
+    /// Returns a value with blanks around it, unless they may be a part of an ordinary text.
     #[must_use]
     pub fn padded(&self) -> Option<&str> {
-        self.padded.as_deref()
+        self.padded
+            .as_deref()
+            .filter(|field| !self.stays_text() || is_like_number(field))
+    }
+
+    /// Returns true if the column was given up as text before it had a number, a date or a code.
+    #[must_use]
+    pub fn has_only_words(&self) -> bool {
+        self.count == 0
+            && self.others.as_ref().is_some_and(|others| {
+                others.strays > STRAYS_AHEAD_MAX
+                    && !others.stray.as_deref().is_some_and(is_like_number)
+            })
     }
 
     /// Returns the type that holds all values as they are.

@@ -14,7 +14,8 @@ use object_store::{GetOptions, GetRange, HeaderValue};
 use reqwest::Method;
 use reqwest::header::AUTHORIZATION;
 
-use super::error::{Answer, RemoteError};
+use super::answer::Answer;
+use super::error::RemoteError;
 use super::object::{RemoteObject, soon};
 use super::settings::{CheckedSettings, Source};
 

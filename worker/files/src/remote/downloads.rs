@@ -79,11 +79,11 @@ impl Found {
         }
     }
 
-    fn from_download(download: &Download, has_ranges: bool) -> Self {
+    fn from_download(download: &Download) -> Self {
         Self {
             stat: download.stat.clone(),
             crc32c: Some(download.crc32c),
-            has_ranges,
+            has_ranges: download.has_ranges,
         }
     }
 }
@@ -138,9 +138,15 @@ impl Downloads {
         Self { peers, ..self }
     }
 
-    /// Returns true if the job may have copies on this worker.
+    /// Returns true if this worker has a copy that a [`Peer`] could read.
     pub fn has_copies(&self) -> bool {
-        self.runs.lock().contains_key(&self.run)
+        let copies = self.runs.lock().get(&self.run).cloned();
+        copies.is_some_and(|copies| {
+            let by_url = copies.by_url.lock();
+            by_url
+                .iter()
+                .any(|((_, crc32c), cell)| crc32c.is_none() && cell.initialized())
+        })
     }
 
     /// Reads a piece for a [`Peer`]. Returns `None` if no listing has copied the file here.
@@ -155,6 +161,7 @@ impl Downloads {
             data: data.into(),
             stat: download.stat,
             crc32c: download.crc32c,
+            has_ranges: download.has_ranges,
         }))
     }
 
@@ -167,16 +174,16 @@ impl Downloads {
     pub(crate) async fn find(&self, object: &RemoteObject) -> Result<Found, RemoteError> {
         let page = object.page()?;
         if let Some(download) = self.kept(&page.url) {
-            return Ok(Found::from_download(&download, false));
+            return Ok(Found::from_download(&download));
         }
 
-        // Later plans, and tasks with side files, must see what the first plan has seen.
+        // Later plans must see what the first plan has seen.
         if !self.peers.is_empty() {
             let copies = self.copies()?;
             if let Some(download) = copy_from(&self.peers, &page.url, None, &copies.spool).await? {
                 let cell = copies.cell(&page.url, None);
                 let download = cell.get_or_init(|| std::future::ready(download)).await;
-                return Ok(Found::from_download(download, false));
+                return Ok(Found::from_download(download));
             }
         }
 
@@ -202,8 +209,10 @@ impl Downloads {
 
         let copies = self.copies()?;
         let cell = copies.cell(&page.url, None);
-        let download = cell.get_or_try_init(|| copies.spool.keep(body)).await?;
-        Ok(Found::from_download(download, has_ranges))
+        let download = cell
+            .get_or_try_init(|| copies.spool.keep(body, has_ranges))
+            .await?;
+        Ok(Found::from_download(download))
     }
 
     /// Returns the copy of a file. Of the tasks that miss it at once, only one downloads it.
@@ -220,7 +229,7 @@ impl Downloads {
         }
 
         let (cell, spool) = (copies.cell(&page.url, crc32c), &copies.spool);
-        let download = move || async move { spool.keep(page.open().await?).await };
+        let download = move || async move { spool.keep(page.open().await?, false).await };
         let copy = move || async move {
             match copy_from(&self.peers, &page.url, crc32c, spool).await? {
                 Some(copy) => Ok(copy),
@@ -345,5 +354,26 @@ impl InputReader for DownloadedFile {
             .insert(download)
             .read_at(buffer, offset)
             .map_err(InputError::Io)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::remote::peers::tests::Holder;
+
+    #[tokio::test]
+    async fn only_a_whole_copy_makes_a_holder_and_it_can_still_be_split() {
+        let downloads = Downloads::default();
+        let copies = downloads.copies().unwrap();
+        let cell = copies.cell("url", None);
+        assert!(!downloads.has_copies());
+
+        let peers: [Box<dyn Peer>; 1] = [Box::new(Holder("new", "new"))];
+        let copy = copy_from(&peers, "url", None, &copies.spool).await.unwrap();
+        cell.set(copy.unwrap()).unwrap();
+        assert!(downloads.has_copies());
+        assert!(Found::from_download(&downloads.kept("url").unwrap()).has_ranges);
+        assert!(downloads.read_piece("url", 0).unwrap().unwrap().has_ranges);
     }
 }

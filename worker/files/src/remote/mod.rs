@@ -10,6 +10,7 @@
 //! attempt about it. Masters then let the job wait; `client_wait` does that for a command line.
 
 mod ahead;
+mod answer;
 mod breaker;
 #[cfg(test)]
 mod breaker_tests;

@@ -24,6 +24,8 @@ pub struct DownloadPiece {
     pub stat: ObjectStat,
     /// The checksum of the whole file.
     pub crc32c: u32,
+    /// Its server sends ranges, so a plan may split it.
+    pub has_ranges: bool,
 }
 
 struct Transfer<'t> {
@@ -31,10 +33,12 @@ struct Transfer<'t> {
     url: &'t str,
     first: DownloadPiece,
     offset: u64,
+    /// The checksum of the bytes before `offset`.
+    crc32c: u32,
 }
 
 impl PieceSource for Transfer<'_> {
-    /// A peer that fails ends the file early, which [`copy_from`] then notices.
+    /// A cut or damaged copy is an error, so that the spool frees its bytes.
     async fn next_piece(&mut self) -> Result<Option<Bytes>, RemoteError> {
         let data = if self.offset >= self.first.stat.bytes {
             None
@@ -44,8 +48,15 @@ impl PieceSource for Transfer<'_> {
             let piece = self.peer.read(self.url, self.offset).await;
             piece.map(|piece| piece.data)
         };
-        self.offset += data.as_ref().map_or(0, Bytes::len) as u64;
-        Ok(data.filter(|data| !data.is_empty()))
+        if let Some(data) = data.filter(|data| !data.is_empty()) {
+            self.offset += data.len() as u64;
+            self.crc32c = crc32c::crc32c_append(self.crc32c, &data);
+            Ok(Some(data))
+        } else if (self.offset, self.crc32c) == (self.first.stat.bytes, self.first.crc32c) {
+            Ok(None)
+        } else {
+            Err(RemoteError::stalled())
+        }
     }
 
     fn version(&self) -> String {
@@ -65,8 +76,8 @@ pub(super) async fn copy_from(
         let Some(first) = peer.read(url, 0).await else {
             continue;
         };
-        let (bytes, crc32c) = (first.stat.bytes, first.crc32c);
-        if wanted.is_some_and(|wanted| wanted != crc32c) {
+        let has_ranges = first.has_ranges;
+        if wanted.is_some_and(|wanted| wanted != first.crc32c) {
             continue;
         }
         let transfer = Transfer {
@@ -74,21 +85,22 @@ pub(super) async fn copy_from(
             url,
             first,
             offset: 0,
+            crc32c: 0,
         };
-        let download = spool.keep(transfer).await?;
-        if download.stat.bytes == bytes && download.crc32c == crc32c {
-            return Ok(Some(download));
+        let kept = spool.keep(transfer, has_ranges).await;
+        if !matches!(kept, Err(RemoteError::Temporary { .. })) {
+            return kept.map(Some);
         }
     }
     Ok(None)
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// It announces one text, and sends another byte by byte.
-    struct Holder(&'static str, &'static str);
+    pub(crate) struct Holder(pub(crate) &'static str, pub(crate) &'static str);
 
     impl Peer for Holder {
         fn read<'a>(&'a self, _: &'a str, offset: u64) -> BoxFuture<'a, Option<DownloadPiece>> {
@@ -100,6 +112,7 @@ mod tests {
                     version: String::new(),
                 },
                 crc32c: crc32c::crc32c(self.0.as_bytes()),
+                has_ranges: true,
             })))
         }
     }
@@ -120,7 +133,9 @@ mod tests {
 
         let found = copy_from(&peers, "", wanted, &spool).await.unwrap();
         let mut text = [0; 3];
-        found.unwrap().read_at(&mut text, 0).unwrap();
+        let found = found.unwrap();
+        assert_eq!(found.spool_bytes(), 3);
+        found.read_at(&mut text, 0).unwrap();
         assert_eq!(&text, b"new");
     }
 }

@@ -52,6 +52,8 @@ pub(super) struct Download {
     start: u64,
     pub(super) stat: ObjectStat,
     pub(super) crc32c: u32,
+    /// Its server sends ranges, so a plan may split it.
+    pub(super) has_ranges: bool,
 }
 
 impl Spool {
@@ -64,7 +66,11 @@ impl Spool {
     }
 
     /// Reads a body to its end. It writes on the calling thread, which must be allowed to block.
-    pub(super) async fn keep(&self, mut body: impl PieceSource) -> Result<Download, RemoteError> {
+    pub(super) async fn keep(
+        &self,
+        mut body: impl PieceSource,
+        has_ranges: bool,
+    ) -> Result<Download, RemoteError> {
         let idle = self.idle.lock().pop();
         let mut spool = idle
             .map_or_else(|| SpoolFile::new(&self.directory), Ok)
@@ -94,6 +100,7 @@ impl Spool {
             start: spool.end,
             stat: ObjectStat { bytes, version },
             crc32c,
+            has_ranges,
         };
         spool.end += bytes;
         self.idle.lock().push(spool);
@@ -150,4 +157,12 @@ pub(super) fn disk_error(error: &io::Error) -> RemoteError {
          directory, or in TMPDIR without a cluster: {error}"
     );
     RemoteError::LocalDisk { detail }
+}
+
+#[cfg(test)]
+impl Download {
+    /// Returns the size of the spool file that holds it.
+    pub(super) fn spool_bytes(&self) -> u64 {
+        self.file.metadata().unwrap().len()
+    }
 }

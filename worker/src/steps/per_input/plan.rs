@@ -20,7 +20,6 @@ use super::files::file_items;
 use super::reuse::{check_names, choose_inputs, earlier_results, list_beside_output, result_name};
 use super::{Item, Plan, invalid_item_list};
 use crate::attempt::programs::reading_of;
-use crate::attempt::side_files::download_side_files;
 use crate::attempt::side_files::fetch_side_files;
 use crate::attempt::{Attempt, Fault};
 use crate::inputs::fingerprint::input_fingerprint;
@@ -127,9 +126,6 @@ fn staged_plan(
     let fingerprint = has_steps
         .then(|| input_fingerprint(attempt, &work.datasets, None))
         .flatten();
-    if !has_steps {
-        download_side_files(attempt);
-    }
     point("plan-done").map_err(attempt.disk_fault("a plan"))?;
     Ok(StagedPlan {
         stages: Vec::new(),

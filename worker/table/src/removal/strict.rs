@@ -6,7 +6,7 @@
 //! | `code = 42` | also finds `0042` | refuses it |
 //! | `day = ''` | tests for null | refuses it |
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::{Result, ScalarValue, plan_err};
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
@@ -16,7 +16,7 @@ use vivat_shared::shown::shown;
 use super::comparisons::{Operand, Usage, for_each_comparison, sources};
 use crate::dialect::coercion::is_null_word;
 use crate::dialect::syntax::TARGET;
-use crate::lineage::input_name;
+use crate::lineage::{input_name, passed_on};
 use crate::source::{InspectedInput, Table, has_no_values};
 use crate::types::sql_name;
 
@@ -104,11 +104,22 @@ pub(crate) fn read_lists_as_texts(
     Ok(has_changed)
 }
 
-/// Does for the query of a merge what [`check_blanks`](super::check_blanks) does for a condition.
-/// Returns true if there is such a list, so that all its values must be known.
-pub(crate) fn check_blanks_of_lists(plan: &LogicalPlan, tables: &[InspectedInput]) -> Result<bool> {
+/// Refuses blanks around the numbers of CSV that are matched with texts: in a comparison, or as one
+/// of the `keys` of a merge. Returns true if all values must be known for that.
+pub(crate) fn check_blanks_of_lists(
+    plan: &LogicalPlan,
+    keys: &Schema,
+    tables: &[InspectedInput],
+) -> Result<bool> {
+    let mut columns = matched_with_texts(plan, passes_blanks)?;
+    for (input, key) in passed_on(plan, keys) {
+        if key.data_type().is_string() {
+            columns.push((input, key.name().clone()));
+        }
+    }
+
     let mut has_list = false;
-    for (input, column) in matched_with_texts(plan, passes_blanks)? {
+    for (input, column) in columns {
         let table = tables.iter().find(|table| table.name() == input);
         let Some(values) = table.and_then(|table| table.unparsed_values(&column)) else {
             continue;
@@ -117,10 +128,10 @@ pub(crate) fn check_blanks_of_lists(plan: &LogicalPlan, tables: &[InspectedInput
             let (input, column, text) = (shown(&input), shown(&column), shown(text));
             return plan_err!(
                 "`{column}` of {input} has the text '{text}' with blanks around it, so no rows \
-                 were removed: compare `trim(cast({column} as text))`"
+                 were removed: write `trim(cast({column} as text))`"
             );
         }
-        has_list = true;
+        has_list |= !values.has_only_words();
     }
     Ok(has_list)
 }

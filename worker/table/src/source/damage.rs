@@ -103,11 +103,11 @@ pub(crate) fn check_header_of_list(
 }
 
 impl InspectedInput {
-    /// Returns the values of a column of CSV that is read as text, although a query would parse it.
+    /// Returns the values of a column of CSV that is read as text.
     pub(crate) fn unparsed_values(&self, column: &str) -> Option<&Values> {
         let field = self.found.schema.field_with_name(column).ok()?;
         let values = self.findings.header.values(column)?;
-        (field.data_type().is_string() && !values.stays_text()).then_some(values)
+        field.data_type().is_string().then_some(values)
     }
 
     /// Returns the columns that some file lacks, each with such a file. Only the sample knows them.
@@ -118,8 +118,8 @@ impl InspectedInput {
 }
 
 fn doubtful_header(file: &str) -> EngineError {
-    let detail = "its header looks like a record, so no rows were removed: add --no-header; if it \
-                  is a header, write read_csv(FILE, header = true)";
+    let detail = "its header looks like a record, so no rows were removed: if it is a header, \
+                  write read_csv(FILE, header = true); if not, add --no-header";
     no_table(file, detail.to_owned())
 }
 

@@ -242,7 +242,7 @@ fn add_region(settings: &mut Settings, profile: &Profile) {
     else {
         return;
     };
-    if settings.has_keys() {
+    if settings.has(KEY_ID) {
         settings.insert("AWS_REGION", region);
     } else if region.value != "us-east-1" {
         let text = format!("{region} does not count with a role: set AWS_REGION");

@@ -32,7 +32,7 @@ impl CheckedSettings {
         connector: &(impl HttpConnector + Clone),
     ) -> Result<Client, RemoteError> {
         values::check_bucket(&self.settings, bucket)
-            .map_err(|problem| self.settings.error(problem))?;
+            .map_err(|detail| RemoteError::Refused { detail })?;
         let error = match build(&self.settings, bucket, connector.clone()) {
             Ok(client) => return Ok(client),
             Err(error) => error,
