@@ -29,8 +29,9 @@ def texts(rows: Iterable[Iterable[object]]) -> list[list[str]]:
 def check(query: str, *flags: str) -> None:
     _header, *rows = csv.reader(io.StringIO(sql(query, *flags).stdout))
     witness = duckdb.connect()
-    # Its filters and names grow exponentially too.
+    # Only its answers count. Without its optimizer, a filter guards no division.
     witness.sql("pragma disable_optimizer")
+    witness.sql("set error_on_division_by_zero = false")
     assert texts(rows) == texts(witness.sql(query).fetchall())
 
 
@@ -140,7 +141,7 @@ def test_wide_summary_has_as_few_aggregates_as_a_narrow_one() -> None:
     duckdb.sql(f"select {columns}, 's' || range s from range(100)").write_csv("wide.csv")
     exact = "column_name, min, max, avg::double, count, null_percentage"
     check(f"select {exact} from (summarize 'wide.csv')", "--split-size=1KiB")
-    wide, narrow = (sql(f"explain summarize '{name}.csv'").stdout for name in ("wide", "t"))
+    wide, narrow = (sql(f"explain from (summarize '{name}.csv')").stdout for name in ("wide", "t"))
     assert wide.count("avg(") == narrow.count("avg(") > 0
 
 
