@@ -310,7 +310,8 @@ def test_side_file_has_the_version_of_the_plan_or_the_job_fails(web: Web) -> Non
     # The plan's two requests get one version, and the next three get another.
     assert "changed" in each(Habits("served", version="tag", change="late"), fails=True)
     # A plan without a version would leave each worker to fetch its own.
-    assert "plan-0" in each(Habits(encoding="br"), fails=True)
+    assert "cannot decompress" in each(Habits(encoding="br"), fails=True)
+    assert web.requests[Habits(encoding="br")] == 1
 
 
 def test_lost_side_file_is_not_replaced_by_another_until_a_retry(web: Web, tmp_path: Path) -> None:
