@@ -12,6 +12,7 @@ use vivat_master::calendar::{Due, Zone};
 use vivat_view::failure::Failure;
 
 const NAMES: [&str; 2] = ["due", "previous"];
+const PERIOD_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
 
 /// The placeholders of one job.
 pub struct Placeholders {
@@ -87,6 +88,31 @@ impl Placeholders {
             .lock()
             .iter()
             .any(|known| text.contains(&known.mask))
+    }
+
+    /// Returns true if the job has a placeholder that begins like this.
+    pub fn has(&self, beginning: &str) -> bool {
+        self.masked
+            .lock()
+            .iter()
+            .any(|known| known.placeholder.starts_with(beginning))
+    }
+
+    /// Returns true if a masked text is the same for the sample run and one of its neighbours.
+    pub fn repeats(&self, text: &str) -> bool {
+        let Due { at_ms, previous_ms } = self.sample;
+        let period_ms = at_ms.saturating_sub(previous_ms);
+        // Months differ in length, so their neighbours cannot be found in this way.
+        if !(1..=PERIOD_MS_MAX).contains(&period_ms) {
+            return !self.are_in(text);
+        }
+        [previous_ms, at_ms + period_ms].into_iter().any(|at_ms| {
+            let previous_ms = at_ms.saturating_sub(period_ms);
+            let filled = self
+                .zone
+                .fill(&self.unmask(text), Due { at_ms, previous_ms });
+            filled.is_ok_and(|filled| filled == self.fill(text))
+        })
     }
 
     /// Fills a masked text as the sample run would.

@@ -149,8 +149,9 @@ impl Draft {
         check_flags(&steps, &settings, &reading, format)?;
         let expanded = [false, true].map(|is_typed| expand(&steps, format, is_typed));
         let notify = settings.notify.as_deref().map(notify).transpose()?;
-        let side_files = side_files(file.side_files, args, directory)?;
-        let request = Request::new(&steps, &settings, &inputs, output.as_ref(), &side_files);
+        let side_files = side_files(file.side_files.clone(), args, directory)?;
+        let request = Request::new(&steps, &settings, &inputs, output.as_ref(), &side_files)
+            .without_defaults(&file, given);
         let [of_text, of_types] = expanded.map(|expanded| {
             let (mut expanded, mut side_files) = (expanded?, side_files.clone());
             task_flags::apply(&mut expanded, &settings)?;

@@ -10,16 +10,35 @@ use std::path::Path;
 use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::json;
-use vivat_shared::job::StepSpec;
+use vivat_shared::job::{StepInput, StepSpec};
 use vivat_shared::reading::TableFormat;
 use vivat_view::job_text::is_temporary_result;
 use vivat_view::quantity::TimeSpan;
 
+use super::job_file::JobFile;
 use super::paths::Location;
 use super::piped;
 use crate::args::amounts::Reducers;
 use crate::args::job::ResultFormat;
 use crate::args::settings::JobArgs;
+use crate::args::{FlagSources, Rank};
+
+/// The settings that change how a job runs, and not its rows, with the ids of their flags.
+const TUNING: [(&str, &str); 13] = [
+    ("reducers", "reducers"),
+    ("name", "name"),
+    ("comment", "comment"),
+    ("split-size", "split_size"),
+    ("priority", "priority"),
+    ("policy", "policy"),
+    ("max-attempts", "attempts_max"),
+    ("max-running", "running_max"),
+    ("speculation", "speculation"),
+    ("needs", "needs"),
+    ("job-timeout", "job_timeout"),
+    ("outage-wait", "outage_wait"),
+    ("notify", "notify"),
+];
 
 /// The steps, places and settings of a job. It has the names of files, and not their contents.
 #[derive(Debug, Clone, Default)]
@@ -47,19 +66,42 @@ impl Request {
         }
 
         for (number, step) in steps.iter().enumerate() {
-            let shape = (&step.program, step.input, step.reducers, step.rounds_max);
+            let input = match step.input {
+                StepInput::Job => None,
+                StepInput::Step(read) => Some(read),
+            };
+            let shape = (&step.program, input, step.rounds_max);
             request.set(&format!("step.{number}"), shape);
             for (name, value) in &step.parameters {
                 request.set(&format!("step.{number}.{name}"), value);
             }
         }
-        request.set("inputs", Vec::from_iter(inputs.iter().map(lasting_name)));
+        request.set_inputs(inputs);
         request.set("output", output.map(lasting_name));
         for (name, place) in side_files {
             request.set(&format!("side-file.{name}"), lasting_name(place));
         }
         request.add_settings(settings);
         request
+    }
+
+    /// Leaves out the tuning that is in neither the line nor the job file. Another release or
+    /// machine may have other defaults.
+    pub(super) fn without_defaults(mut self, file: &JobFile, given: &FlagSources<'_>) -> Self {
+        for (name, flag) in TUNING {
+            if given.rank(flag) != Some(Rank::Typed) && !file.has_key(name) {
+                self.values.remove(name);
+            }
+        }
+        for (number, step) in file.step.iter().enumerate() {
+            self.set(&format!("reducers.{number}"), step.reducers);
+        }
+        self
+    }
+
+    /// Sets or replaces the inputs.
+    pub fn set_inputs(&mut self, inputs: &[Location]) {
+        self.set("inputs", Vec::from_iter(inputs.iter().map(lasting_name)));
     }
 
     /// Returns the request that a fingerprint of the Python module stands for.
@@ -104,7 +146,7 @@ impl Request {
             notify,
             reading,
         } = settings;
-        self.set("auto-reducers", *reducers == Reducers::Auto);
+        self.set("reducers", (*reducers == Reducers::Auto, reducers.count()));
         self.set("name", name);
         self.set("comment", comment);
         self.set("source", source);
@@ -116,7 +158,7 @@ impl Request {
         self.set("max-attempts", attempts_max);
         self.set("max-running", running_max);
         self.set("skip-bad-records", skipped_max);
-        self.set("speculation", speculation);
+        self.set("speculation", if *speculation { "on" } else { "off" });
         self.set("overwrite", overwrite);
         self.set("keep-going", keep_going);
         self.set("reuse", reuse);

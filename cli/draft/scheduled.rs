@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::os::unix::fs::FileTypeExt;
 
+use vivat_shared::job::InputFormat;
 use vivat_view::failure::Failure;
 
 use super::paths::Location;
@@ -27,6 +28,11 @@ impl Draft {
             *place = filled(place, placeholders);
         }
         sample
+    }
+
+    /// Returns true if the steps depend on the format that this process has found in the input.
+    pub fn has_detected_format(&self) -> bool {
+        self.settings.format.is_none() && self.format == InputFormat::Csv
     }
 
     /// Returns true if the job is named after its programs.

@@ -165,3 +165,19 @@ fn tables_on_this_machine_need_no_flag_for_their_format() {
     let csv = [&words[..], &["--format", "csv"]].concat();
     assert!(!table(&csv).values().any(|value| value == "jsonl"));
 }
+
+/// Masters keep these hashes for months. If one changed, a repeated append would run again.
+#[test]
+fn request_of_a_key_keeps_its_form_and_has_no_defaults() {
+    let line = ["grep", "a", "-ppattern=x", "--priority=7", "--key=k"];
+    let values = serde_json::json!({
+        "inputs": r#"["/project/a"]"#,
+        "priority": "7",
+        "secrets": "[]",
+        "skip-bad-records": "0",
+        "step.0": r#"["grep",null,1]"#,
+        "step.0.pattern": r#""x""#,
+    });
+    let expected = vivat_identity::sha256(values.to_string().as_bytes());
+    assert_eq!(draft(&line, &[]).unwrap().request.hash(), expected.0);
+}

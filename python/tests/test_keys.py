@@ -92,6 +92,14 @@ def test_key_refuses_another_request_but_not_another_way_to_wait(near: Masters) 
     assert "cannot be printed" in near.run(*query, exit=3).stderr
 
 
+def test_new_files_and_other_defaults_make_no_other_request(near: Masters) -> None:
+    query = ("sql", "select sum(id) as n from t", "--tables=in", "--key=tables")
+    assert near.run(*query).stdout == "n\n3\n"
+    Path("in/t.2.csv").write_text("id\n4\n")
+    Path("other.toml").write_text("[sql]\npriority = 7\n")
+    assert near.run(*query, "--config=other.toml").stdout == "n\n3\n"
+
+
 def test_repeated_line_fetches_what_is_left_and_spares_a_newer_file(near: Masters) -> None:
     flags = ("--output=out.csv", "--output-format=csv", "--overwrite", "--key=file")
     line = ("sql", "from 'late.csv'", *flags)
@@ -124,12 +132,15 @@ def test_repeated_calls_of_python_make_no_job(near: Masters) -> None:
     assert first[1:] == [6, ["ID", "1", "2"]]
     assert (calls(), jobs(near), rows("lake")) == (first, known, 1)
     with pytest.raises(vivat.Conflict):
+        lines.union(lines).count(key="count", encoding="windows-1252")
+    with pytest.raises(vivat.Conflict):
         lines.map(str.lower).save("out", "text", reuse=True, key="save")
 
 
 def test_forgotten_job_is_run_again_only_if_it_failed_or_differs(tmp_path: Path) -> None:
     delete = ("sql", "delete from 'lake' where id = 1", "--key=delete")
     printed = ("run", "word-count", "in", "--key=printed")
+    unfetched = ("sql", "from 'u.csv'", "--output=o.csv", "--output-format=csv", "--key=u")
     late = ("run", "word-count", "late.txt", "--key=late")
     with started(tmp_path, finished_jobs=1) as masters:
         flow = vivat.Cluster(masters.address).items([{"id": 1}])
@@ -138,7 +149,10 @@ def test_forgotten_job_is_run_again_only_if_it_failed_or_differs(tmp_path: Path)
         flow.save("lake", "delta", append=True, key="flow")
         flow.save("saved", "jsonl", key="saved")
         submitted = flow.submit(key="submitted").wait()
-        masters.run(*printed)
+        words = masters.run(*printed).stdout
+        masters.run(*unfetched, exit=3)
+        Path("u.csv").write_text("n\n1\n")
+        masters.run("job", "retry", jobs(masters)[0], "--wait")
         masters.run(*late, exit=3)
         last = masters.run("submit", "word-count", "in", "--wait").stdout.strip()
         wait_until(lambda: jobs(masters) == [last], "the jobs to be forgotten")
@@ -146,7 +160,10 @@ def test_forgotten_job_is_run_again_only_if_it_failed_or_differs(tmp_path: Path)
         assert "not run again" in masters.run("-q", *APPEND, "--key=monday").stderr
         assert masters.run(*APPEND, "--key=monday", "--detach").stdout == "job-1\n"
         assert masters.json(*delete)["is_forgotten"]
+        assert masters.run(*printed).stdout == words
+        masters.run("data", "rm", masters.json(*printed)["job_id"], "--yes")
         assert "cannot be printed" in masters.run("-q", *printed, exit=3).stderr
+        assert "vivat data get" in masters.run(*unfetched, exit=3).stderr
         with pytest.warns(vivat.Remark, match="not run again") as remarks:
             flow.save("lake", "delta", append=True, key="flow")
             assert flow.save("saved", "jsonl", key="saved").records() == [{"id": 1}]

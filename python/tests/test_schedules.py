@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo
 
 import pyarrow
 import pytest
-from deltalake import DeltaTable
+from deltalake import DeltaTable, write_deltalake
 from masters import Masters, started
 from pyarrow import parquet
 from waiting import wait_until
@@ -111,6 +111,8 @@ def test_year_of_due_times_agrees_with_zoneinfo(masters: Masters, zone: str) -> 
         ("-- submit word-count in --output {due:%J}", 2, "%J"),
         ("-- submit word-count in --split-size {due:%Y}", 2, "placeholder"),
         ("-- submit word-count in --wrong", 2, "--wrong"),
+        ("-- submit word-count in --notify 'echo {due}'", 2, "--notify"),
+        ("-- submit group-by {due:%F} -pkey=id -paggregate=count", 3, "--format"),
         ("-- submit word-count missing", 3, "missing"),
     ],
 )
@@ -118,6 +120,25 @@ def test_put_refuses_with_advice(masters: Masters, line: str, exit: int, advice:
     trigger = [] if line.startswith(("--cron", "--after")) else [RARELY]
     ended = masters.run("schedule", "put", "wrong", *trigger, *shlex.split(line), exit=exit)
     assert advice in ended.stderr
+
+
+def test_put_warns_of_names_and_times_that_mislead(masters: Masters) -> None:
+    job = ("submit", "grep", "in/a.csv", "./in/a.csv", "-ppattern={previous}")
+    when = ("--cron=0,1 0 1 1 *", "--zone=Asia/Tokyo")
+    put = masters.json("schedule", "put", "odd", *when, "--", *job, "--output={due:%F}/{due:HH}")
+    masters.run("schedule", "rm", "odd", "--yes")
+    kinds = {"output-exists", "no-placeholder", "fixed-inputs", "skipped-times", "day-in-utc"}
+    assert kinds <= {remark["kind"] for remark in put["remarks"]}
+
+
+def test_each_run_lists_the_folder_of_tables(masters: Masters) -> None:
+    write_deltalake("in/d", pyarrow.table({"n": [5]}))
+    write_deltalake("in/d", pyarrow.table({"n": [10]}), mode="overwrite")
+    query = ("sql", "select sum(id * n) as n from a, d", "--tables=in", "--parts-format=csv")
+    masters.run("schedule", "put", "tables", RARELY, "--", *query, "--output=vivat://tables")
+    Path("in/a.2.csv").write_text("id\n2\n")
+    masters.run("schedule", "run", "tables", "--wait")
+    assert masters.run("data", "cat", "tables").stdout == "n\n30\n"
 
 
 def test_load_is_followed_by_a_summary_and_upkeep(masters: Masters) -> None:
@@ -141,7 +162,7 @@ def test_load_is_followed_by_a_summary_and_upkeep(masters: Masters) -> None:
 
     # The summary of that day exists.
     masters.run("schedule", "run", "load", "--due=2020-02-03T05:00", "--wait")
-    assert last(masters, "sum")["state"] == "refused"
+    wait_until(lambda: last(masters, "sum")["state"] == "refused", "the refusal")
     assert "sum-2020-02-03" in masters.run("schedule", "ls").stderr
 
 

@@ -35,7 +35,7 @@ def call_fingerprint(
     options = {**merged(flow._options, options), **_OF_WAITING}
     # Only some sinks allow `reuse`.
     reuses = bool(options.pop("reuse", False))
-    of_flow = flow_fingerprint(replace(flow, _options=options), {})
+    of_flow = flow_fingerprint(replace(flow, _options=options), options)
     return digest((of_flow, reuses, action, output and lasting_name(output)))
 
 

@@ -114,14 +114,12 @@ impl ResultFile {
             return Ok(());
         }
         let fetched = self.scratch.path().join("result");
-        if let Some(place) = self.file.as_ref().filter(|_| self.is_repeated)
-            && (!fetched.exists() || !self.overwrites && Path::new(&place.path).exists())
-        {
-            app.note(&format!(
-                "{} exists, and is not written again",
-                place.display
-            ));
-            return Ok(());
+        if let Some(place) = self.file.as_ref().filter(|_| self.is_repeated) {
+            if !fetched.exists() {
+                app.note(&format!("{} was written before", place.display));
+                return Ok(());
+            }
+            check_file(place, self.overwrites)?;
         }
 
         let table = StoredTable {

@@ -183,14 +183,19 @@ pub async fn until_fetched(
     job: JobId,
     waiting: impl Future<Output = Result<JobView, Failure>>,
 ) -> Result<JobView, Failure> {
-    if let Err(error) = client.mark_result(job, true).await {
-        tracing::debug!(%job, error = %error, "the result was not marked");
-    }
+    mark_temporary(client, job).await;
     let ended = waiting.await;
     if ended.is_err() {
         keep_result(app, client, job).await;
     }
     ended
+}
+
+/// Lets the cluster remove a result that nobody fetches.
+pub async fn mark_temporary(client: &LeaderClient, job: JobId) {
+    if let Err(error) = client.mark_result(job, true).await {
+        tracing::debug!(%job, error = %error, "the result was not marked");
+    }
 }
 
 /// Lets a result stay that this command will not fetch, or says that it may not.

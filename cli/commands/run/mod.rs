@@ -115,7 +115,7 @@ async fn run_watched(
     }
     repeat::look_up(app, &mut draft).await?;
     if let Some(record) = draft.earlier.filter(|record| record.is_forgotten) {
-        return repeat::end_forgotten(app, &draft, record);
+        return repeat::end_forgotten(app, &draft, record).await;
     }
     remarks::note_early(app, &mut draft);
     fit::note_missing_secrets(app, &draft.secrets.names).await?;
@@ -282,6 +282,12 @@ impl Run<'_> {
                 fetch.run(self.app, self.client, &job).await?;
                 self.tell_place(draft, &fetch.place.display);
             }
+            (Some(place), None) if draft.earlier.is_some() && repeat::is_removed(draft) => {
+                crate::process::terminal::note(&format!(
+                    "{} no longer exists; another --key writes it again",
+                    place.display
+                ));
+            }
             (Some(place), None) => self.tell_place(draft, &place.display),
             (None, None) => {
                 let name = job.output.trim_start_matches(SCHEME);
@@ -320,7 +326,10 @@ impl Run<'_> {
             let time_left = reupload.time_left(self.timeout);
             let following = self.follow(submitted.job, time_left, interrupt);
             // If `submit` has used the key first, its dataset must stay.
-            let job = if submitted.created && (fetched.is_some() || draft.output.is_none()) {
+            let job = if submitted.created && repeat::keeps_result(draft) {
+                fetch::mark_temporary(client, submitted.job).await;
+                following.await?
+            } else if submitted.created && (fetched.is_some() || draft.output.is_none()) {
                 fetch::until_fetched(app, client, submitted.job, following).await?
             } else {
                 following.await?

@@ -3,8 +3,10 @@
 //! The key is looked up before anything is uploaded, and before the output is inspected: the first
 //! run may have changed both. A result that the command prints is a dataset, which stays as long as
 //! its job. One that it writes to a file or folder stays until it is written. So a repeated line
-//! finishes what a killed one has left, and never puts an old result over a newer one.
+//! finishes what a killed one has left, and writes no result twice.
 
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -18,12 +20,14 @@ use vivat_shared::view::{JobState, JobView};
 use vivat_view::details::Remark;
 use vivat_view::failure::{Failure, exit};
 use vivat_view::job_text::is_temporary_result;
+use vivat_view::query;
 
 use super::fetch::{Fetch, remove_fetched};
 use super::reupload::further_keys;
 use super::transfer::Transfer;
 use crate::app::App;
-use crate::commands::data::uploads;
+use crate::commands::data::{self, uploads};
+use crate::commands::result::table_file;
 use crate::draft::Draft;
 use crate::draft::paths::Location;
 use crate::draft::request::Request;
@@ -248,16 +252,70 @@ pub fn tell_forgotten(app: &App, draft: &Draft, record: KeyRecord) -> Result<(),
 /// # Errors
 ///
 /// Exit 3 if the result is needed.
-pub fn end_forgotten(app: &App, draft: &Draft, record: KeyRecord) -> Result<(), Failure> {
-    let is_needed = match lasting_place(draft) {
-        Some(file) if draft.is_interim => !Path::new(&file.path).exists(),
-        Some(_) => false,
-        None => draft.output.is_some() || !app.print.is_json(),
-    };
-    if is_needed {
+pub async fn end_forgotten(app: &App, draft: &Draft, record: KeyRecord) -> Result<(), Failure> {
+    check_delivered(app, draft, record.job).await?;
+    if draft.output.is_some() || app.print.is_json() {
+        return tell_forgotten(app, draft, record);
+    }
+
+    let name = record.job.to_string();
+    if !has_result(&app.client()?, record.job).await? {
         return Err(result_gone(record.job));
     }
-    tell_forgotten(app, draft, record)
+    // The first line may have asked for Parquet, to show it on a terminal.
+    if draft.steps.last().is_some_and(query::is_query) && is_parquet(app, &name).await? {
+        return Err(not_fetched(record.job));
+    }
+    tell_forgotten(app, draft, record)?;
+    data::cat(app, &name).await
+}
+
+async fn is_parquet(app: &App, dataset: &str) -> Result<bool, Failure> {
+    let scratch = table_file::scratch()?;
+    let parts = data::fetch_parts(app, dataset, scratch.path()).await?;
+    Ok(parts.iter().any(|part| {
+        let mut magic = [0; 4];
+        let read = File::open(part).and_then(|mut file| file.read_exact(&mut magic));
+        read.is_ok() && magic == *b"PAR1"
+    }))
+}
+
+/// Checks that the result of a forgotten job has reached its place on this machine, if it has one.
+///
+/// # Errors
+///
+/// Exit 3 if it was never fetched, or is no longer there.
+pub async fn check_delivered(app: &App, draft: &Draft, job: JobId) -> Result<(), Failure> {
+    if draft.output.as_ref().is_none_or(|place| place.everyone) {
+        return Ok(());
+    }
+    if has_result(&app.client()?, job).await? {
+        return Err(not_fetched(job));
+    }
+    if lasting_place(draft).is_none() || is_removed(draft) {
+        return Err(result_gone(job));
+    }
+    Ok(())
+}
+
+/// Returns true if nothing is at a local output. A load without files creates no Delta table.
+pub fn is_removed(draft: &Draft) -> bool {
+    let is_load = draft
+        .table_output()
+        .is_some_and(|table| table.only_new.is_some());
+    !is_load
+        && lasting_place(draft)
+            .is_some_and(|place| !place.everyone && !Path::new(&place.path).exists())
+}
+
+fn not_fetched(job: JobId) -> Failure {
+    let message = format!(
+        "{job} has succeeded with this key, and is forgotten by now; its result cannot be printed \
+         or written by this line"
+    );
+    Failure::new("result-gone", exit::NOT_FOUND, message).hint(format!(
+        "`vivat data get {job} DEST` still fetches its parts; another --key runs the job again"
+    ))
 }
 
 /// Says so if a submission has created no job.
@@ -273,10 +331,8 @@ pub fn note_if_known(app: &App, submitted: Submitted) {
 /// Names `job retry` in the failure of a repeated line, which has run nothing.
 pub fn with_retry_hint(mut failure: Failure, draft: &Draft, job: &JobView) -> Failure {
     if draft.earlier.is_some() && is_retryable(job) {
-        if !failure.hint.is_empty() {
-            failure.hint += "; ";
-        }
-        failure.hint += &retry_advice(job.job_id);
+        let separator = if failure.hint.is_empty() { "" } else { "; " };
+        failure.hint = format!("{}{separator}{}", retry_advice(job.job_id), failure.hint);
     }
     failure
 }

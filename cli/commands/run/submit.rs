@@ -48,6 +48,9 @@ pub async fn submit_as(
 ) -> Result<(), Failure> {
     repeat::look_up(app, &mut draft).await?;
     if let Some(record) = draft.earlier.filter(|record| record.is_forgotten) {
+        if waits {
+            repeat::check_delivered(app, &draft, record.job).await?;
+        }
         repeat::tell_forgotten(app, &draft, record)?;
         return app.lines((!app.print.is_json()).then_some(record.job));
     }

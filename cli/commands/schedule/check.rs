@@ -6,6 +6,7 @@ use std::path::Path;
 use vivat_client::{LeaderClient, host};
 use vivat_view::details::Remark;
 use vivat_view::failure::{Failure, exit};
+use vivat_view::query;
 
 use crate::app::App;
 use crate::args::placeholders::Placeholders;
@@ -103,6 +104,7 @@ impl Checker<'_> {
         self.check_inputs(draft).await?;
         self.check_output(draft).await?;
         self.note_fixed_versions(draft);
+        self.note_names(draft);
         self.unbind(draft, &in_place).await?;
         Ok(in_place)
     }
@@ -143,8 +145,16 @@ impl Checker<'_> {
                 // This machine need not have the workers' mounts.
                 || input.display.starts_with("file://")
         });
-        self.list(draft, present).await?;
+        self.list(draft, present).await.map_err(|mut failure| {
+            if failure.exit == exit::NOT_FOUND {
+                failure.hint += "; a file that arrives later can be named as file:///PATH";
+            }
+            failure
+        })?;
         match self.list(draft, later).await {
+            Err(failure) if failure.exit == exit::NOT_FOUND && draft.has_detected_format() => {
+                Err(failure.hint("name its format, like --format csv; a Delta table is parquet"))
+            }
             Err(failure) if failure.exit == exit::NOT_FOUND => {
                 let text = format!("{}; each run looks for its inputs again", failure.message);
                 self.remark("missing-input", &text);
@@ -172,7 +182,7 @@ impl Checker<'_> {
             );
             return Ok(());
         };
-        if self.placeholders.are_in(&output.path) {
+        if !self.placeholders.repeats(&output.path) {
             return Ok(());
         }
         let changes_table = draft
@@ -185,10 +195,33 @@ impl Checker<'_> {
                  its name"
             );
             self.remark("output-exists", &text);
-        } else if let Some(refusal) = plan::output_refusal(self.client, draft).await? {
+        } else if let Some(refusal) =
+            plan::output_refusal(self.client, &draft.sample(self.placeholders)).await?
+        {
             self.remark("output-exists", &format!("{place}: {refusal}"));
         }
         Ok(())
+    }
+
+    /// Warns of names that will not follow the files or the time, as the user may expect.
+    fn note_names(&self, draft: &Draft) {
+        for place in draft.inputs.iter().chain(&draft.output) {
+            if place.path.contains("{due") || place.path.contains("{previous") {
+                let text = format!(
+                    "the braces of {} stay as they are; a placeholder looks like {{due:%Y-%m-%d}}",
+                    place.display
+                );
+                self.remark("no-placeholder", &text);
+            }
+        }
+        let files = draft
+            .inputs
+            .iter()
+            .filter(|input| Path::new(&input.path).is_file());
+        if !query::reads_input(&draft.steps) && files.count() > 1 {
+            let text = "each run reads these very files; for new ones, put a pattern in quotes";
+            self.remark("fixed-inputs", text);
+        }
     }
 
     /// Says so if the draft has noted versions of files for `--reuse`. No run can note them again.
@@ -211,6 +244,12 @@ impl Checker<'_> {
             return Ok(());
         };
         let (nodes, host) = (self.client.list_workers().await?, host::identity());
+        if !nodes.is_empty() && nodes.iter().all(|node| node.host != host) {
+            return Err(
+                Failure::usage(format!("no worker of this machine can open {first}"))
+                    .hint("start one, or write file:///PATH if every worker sees it"),
+            );
+        }
         if nodes
             .iter()
             .any(|node| node.worker.state.is_connected() && node.host != host)

@@ -162,6 +162,11 @@ async fn resume(app: &App, client: &LeaderClient, name: &str) -> Result<(), Fail
 async fn run(app: &App, client: &LeaderClient, args: RunArgs) -> Result<(), Failure> {
     let name = &args.schedule.name;
     let due_ms = parse_time(client, name, "--due", args.due.as_deref()).await?;
+    if due_ms.is_none() && get(client, name).await?.line.contains("{previous") {
+        app.note(
+            "this run covers the time from {previous} until now; the next one covers it again",
+        );
+    }
     let job = client.schedules().run(name, due_ms, &once_key()).await?;
     if !args.wait || !app.print.is_json() {
         let id = job.to_string();

@@ -7,7 +7,8 @@ use vivat_client::LeaderClient;
 use vivat_master::Level;
 use vivat_master::calendar::{CronLine, Due};
 use vivat_shared::input_list;
-use vivat_shared::schedule::{Missed, ScheduleSpec, ScheduleView, Trigger};
+use vivat_shared::schedule::{Missed, RunState, ScheduleSpec, ScheduleView, Trigger};
+use vivat_view::details::Remark;
 use vivat_view::failure::Failure;
 use vivat_view::format::{now_ms, quoted};
 use vivat_view::schedule::{self as view, Schedule, local_time};
@@ -34,6 +35,7 @@ pub async fn put(app: &App, client: &LeaderClient, mut args: PutArgs) -> Result<
     check::command(&args.line)?;
     require_level(client, "a schedule", Level::V0_6).await?;
     let placeholders = placeholders(client, &args).await?;
+    let replaced = super::get(client, &args.schedule.name).await.ok();
     let schedule = draft_and_store(app, client, &args, &placeholders)
         .await
         .map_err(|failure| Failure {
@@ -41,6 +43,11 @@ pub async fn put(app: &App, client: &LeaderClient, mut args: PutArgs) -> Result<
             hint: placeholders.unmask(&failure.hint),
             ..failure
         })?;
+
+    if let Some(replaced) = &replaced {
+        note_replaced(app, replaced, &schedule);
+    }
+    note_times(app, &schedule, &placeholders);
 
     let became = match (&schedule.pause_reason, schedule.next_due_ms) {
         (Some(_), _) => format!(
@@ -53,6 +60,38 @@ pub async fn put(app: &App, client: &LeaderClient, mut args: PutArgs) -> Result<
     let mut json = json!(Schedule::new(&schedule));
     json["remarks"] = json!(*app.own_remarks.lock());
     app.print_change(&json, &schedule.name, &became)
+}
+
+/// Says that a schedule was replaced, and which due times that has dropped.
+fn note_replaced(app: &App, old: &ScheduleView, new: &ScheduleView) {
+    app.note(&format!("{} was replaced", new.name));
+    for run in &new.runs {
+        if run.state == RunState::Skipped && !old.runs.contains(run) {
+            let (kind, text) = ("skipped-times", view::describe(new, run));
+            app.note_own(Remark { kind, text });
+        }
+    }
+}
+
+/// Warns of placeholders that may select other rows than the user expects.
+fn note_times(app: &App, schedule: &ScheduleView, placeholders: &Placeholders) {
+    let remark = |kind, text: &str| {
+        let text = text.to_owned();
+        app.note_own(Remark { kind, text });
+    };
+    let may_skip = schedule.missed == Missed::Last && matches!(schedule.trigger, Trigger::Cron(_));
+    if may_skip && placeholders.has("{previous") {
+        remark(
+            "skipped-times",
+            "an outage skips due times; with --missed all, each period gets its own run",
+        );
+    }
+    if schedule.zone != "UTC" && (placeholders.has("{due}") || placeholders.has("{previous}")) {
+        remark(
+            "day-in-utc",
+            "SQL takes the day of '{due}' in UTC; the local day is '{due:%F}'",
+        );
+    }
 }
 
 /// Returns placeholders for the last due time, whose inputs are likelier to exist than the next's.
@@ -168,6 +207,10 @@ async fn specification(
     placeholders: &Placeholders,
 ) -> Result<ScheduleSpec, Failure> {
     let mut job = draft.spec_in_place()?;
+    if placeholders.are_in(&json!(job.notify).to_string()) {
+        return Err(Failure::usage("--notify takes no placeholder")
+            .hint("the event has `due`, and a command gets VIVAT_SCHEDULE_DUE"));
+    }
     if input_list::is_needed(&job) {
         if job
             .inputs

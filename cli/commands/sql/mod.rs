@@ -122,7 +122,7 @@ impl<'a> Session<'a> {
             app,
             args,
             given,
-            catalog: tables::catalog(args)?,
+            catalog: tables::catalog(args, given.placeholders.is_some())?,
             style: Style::new(app),
             has_read_stdin: false,
             scheduled: OnceLock::new(),
@@ -319,6 +319,8 @@ impl<'a> Session<'a> {
             SecretSource::new(self.app),
         )?;
         draft.piped.extend(nothing);
+        let inputs = tables::requested_inputs(args, &query.names, &draft.inputs)?;
+        draft.request.set_inputs(&inputs);
         draft.request.set_output_format(args.output_format);
         if args.parts_format.is_none() {
             // It depends on whether a terminal gets the result.

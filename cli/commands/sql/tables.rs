@@ -18,12 +18,25 @@ use crate::draft::paths::{self, Location, LocationKind};
 /// # Errors
 ///
 /// Exit 3 if the folder does not exist, 2 if it is a dataset.
-pub fn catalog(args: &SqlArgs) -> Result<Catalog, Failure> {
+pub fn catalog(args: &SqlArgs, is_scheduled: bool) -> Result<Catalog, Failure> {
     let mut catalog = Catalog::default();
     if let Some(typed) = &args.tables {
         let place = Location::parse(typed, "folder of tables", &paths::current_dir()?)?;
         let typed = typed.trim_end_matches('/');
         match place.kind {
+            // Each run must find the files that are there then.
+            LocationKind::Files if is_scheduled => {
+                catalog.look_in(typed);
+                // A pattern cannot stand for a Delta table. The folder may not exist yet.
+                let folder = Path::new(&place.path);
+                for (name, entries) in entries(folder).unwrap_or_default() {
+                    if let [entry] = entries.as_slice()
+                        && folder.join(entry).is_dir()
+                    {
+                        catalog.add(&name, &format!("{typed}/{entry}"));
+                    }
+                }
+            }
             LocationKind::Files => {
                 for (name, entries) in entries(Path::new(&place.path))? {
                     // Files of one name, like `sales.1.csv` and `sales.2.csv`, are one table.
@@ -47,6 +60,29 @@ pub fn catalog(args: &SqlArgs) -> Result<Catalog, Failure> {
         catalog.add(&table.key, &table.value);
     }
     Ok(catalog)
+}
+
+/// Returns the inputs as a key compares them. A table of `--tables` is its folder and its name,
+/// whichever files it has today.
+pub fn requested_inputs(
+    args: &SqlArgs,
+    names: &[String],
+    inputs: &[Location],
+) -> Result<Vec<Location>, Failure> {
+    let mut inputs = inputs.to_vec();
+    let Some(folder) = &args.tables else {
+        return Ok(inputs);
+    };
+    for (input, name) in inputs.iter_mut().zip(names) {
+        let is_named = args
+            .named
+            .iter()
+            .any(|table| table.key.eq_ignore_ascii_case(name));
+        if input.kind == LocationKind::Files && input.display != *name && !is_named {
+            *input = Location::parse(&format!("{folder}/{name}"), "table", &paths::current_dir()?)?;
+        }
+    }
+    Ok(inputs)
 }
 
 /// Returns the entries of a folder by their names without suffix, except hidden ones and markers.
