@@ -25,7 +25,7 @@ const BOUNDARIES: [(&str, &[&str], &str); 2] = [
 
 /// Folders and files that may convert errors to `tonic::Status`, because they send or
 /// receive messages.
-const STATUS_EDGES: [&str; 14] = [
+const STATUS_EDGES: [&str; 15] = [
     "proto/",
     "master/src/grpc/",
     "master/src/raft/",
@@ -36,6 +36,7 @@ const STATUS_EDGES: [&str; 14] = [
     "tests/cluster/roles.rs",
     "tests/cluster/tickets.rs",
     "tests/system/src/client.rs",
+    "worker/src/attempt/downloads.rs",
     "worker/src/blocks/",
     "worker/src/session/",
     "worker/src/shuffle/",

@@ -553,3 +553,11 @@ pub enum Rejection {
         problem: String,
     },
 }
+
+/// Returns the refusal for something that belongs to somebody else. It doesn't name the owner.
+#[must_use]
+pub fn not_yours(what: impl std::fmt::Display) -> Rejection {
+    Rejection::NotAllowed {
+        problem: format!("{what} belongs to somebody else"),
+    }
+}

@@ -13,6 +13,7 @@ pub mod drain;
 pub mod duties;
 pub mod health;
 pub mod invariants;
+pub mod keys;
 pub mod level;
 pub mod limits;
 pub mod placement;

@@ -1,8 +1,8 @@
 //! Identifies who sent a request, and checks whether the caller may have what it asks for.
 
 use tonic::{Request, Status};
-use vivat_core::apply::not_yours;
 use vivat_core::command::Rejection;
+use vivat_core::command::not_yours;
 use vivat_core::{LivenessView, State};
 use vivat_proto::error::required;
 use vivat_proto::v1;

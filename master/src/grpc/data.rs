@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
-use vivat_core::apply::not_yours;
+use vivat_core::command::not_yours;
 use vivat_core::command::{Command, DataCommand, DatasetSeal, Rejection, Reply, ShareCommand};
 use vivat_core::placement::{CopyOrder, shortages};
 use vivat_core::state::{Dataset, Worker};

@@ -8,7 +8,7 @@ use futures_util::{Stream, StreamExt};
 use prost::Message as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use vivat_core::apply::not_yours;
+use vivat_core::command::not_yours;
 use vivat_core::command::{Command, Rejection, Reply, ShareCommand};
 use vivat_core::view::JobMark;
 use vivat_core::{LivenessView, State, view};

@@ -1,7 +1,7 @@
 //! `KeyService`: what has become of the keys of jobs.
 
 use tonic::{Request, Response, Status};
-use vivat_core::view;
+use vivat_core::keys;
 use vivat_proto::v1;
 use vivat_proto::v1::key_service_server::KeyService;
 
@@ -18,7 +18,7 @@ impl KeyService for Services {
         let age_ms = self.raft.age_ms(leader.term());
         let record = leader
             .read_decided(|state, _| {
-                view::find_key(state, &caller, &request.key, &request.request, age_ms)
+                keys::find_key(state, &caller, &request.key, &request.request, age_ms)
             })
             .await
             .map_err(|error| self.status(error))?;
@@ -35,7 +35,7 @@ impl KeyService for Services {
         let leader = self.leader()?;
         let age_ms = self.raft.age_ms(leader.term());
         let owners = leader
-            .read_decided(|state, _| view::key_usage(state, &caller, age_ms))
+            .read_decided(|state, _| keys::key_usage(state, &caller, age_ms))
             .await
             .map_err(|error| self.status(error))?;
         Ok(Response::new(v1::ListKeyUsageResponse {

@@ -1,7 +1,7 @@
 //! `ValueService`: small named values.
 
 use tonic::{Request, Response, Status};
-use vivat_core::apply::not_yours;
+use vivat_core::command::not_yours;
 use vivat_core::command::{DataCommand, Rejection, Reply};
 use vivat_core::state::Value;
 use vivat_proto::convert::view::owner_to_wire;

@@ -20,7 +20,8 @@
 //! - `merge/` decides which rows `--merge-on` adds, replaces and removes.
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
 //! - `task/` makes a step of it all, and runs its plan attempt and its tasks.
-//! - `trees.rs` rewrites DataFusion's plans and expressions.
+//! - `inspect.rs` asks about DataFusion's plans and expressions, and `trees.rs` rewrites them.
+//! - `leaf.rs` makes operators of streams.
 //! - `stored.rs` encodes what these hand to one another.
 //! - `sink/` encodes the result.
 
@@ -30,6 +31,8 @@ mod dialect;
 mod differences;
 mod errors;
 mod functions;
+mod inspect;
+mod leaf;
 mod lineage;
 mod merge;
 mod plan;

@@ -7,8 +7,8 @@ use vivat_shared::dataset::{BlockSummary, ReplicatedBlock};
 use vivat_shared::ids::{DatasetId, WorkerId};
 use vivat_shared::limits::{BLOCKS_APPENDED_MAX, BLOCKS_MAX, REPLICAS_MAX};
 
-use super::{Context, not_yours};
-use crate::command::{Event, Rejection, Reply};
+use super::Context;
+use crate::command::{Event, Rejection, Reply, not_yours};
 use crate::limits::BLOCK_BYTES_MAX;
 use crate::state::{BlockTable, Dataset, State};
 

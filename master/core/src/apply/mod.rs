@@ -60,7 +60,7 @@ use vivat_shared::ids::JobId;
 
 use self::open_dataset::IfTaken;
 pub use self::submit_job::check_spec;
-use crate::command::{Applied, Command, DataCommand, Event, Proposal, Rejection, Reply};
+use crate::command::{Applied, Command, DataCommand, Event, Proposal, Rejection, Reply, not_yours};
 use crate::level::Level;
 use crate::state::{Dataset, Job, State};
 
@@ -138,14 +138,6 @@ fn not_to_change(caller: &Caller, may_read: bool, what: impl std::fmt::Display) 
         "{what} is shared with {name} for reading only: its owner can add `--may-change {name}`"
     );
     Rejection::NotAllowed { problem }
-}
-
-/// Returns the refusal for something that belongs to somebody else. It doesn't name the owner.
-#[must_use]
-pub fn not_yours(what: impl std::fmt::Display) -> Rejection {
-    Rejection::NotAllowed {
-        problem: format!("{what} belongs to somebody else"),
-    }
 }
 
 /// Applies one entry. Its index must be above [`State::applied_index`].

@@ -9,9 +9,9 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, Epoch, WorkerEpoch, WorkerId};
 use vivat_shared::limits::{CRASHES_MAX, SLOTS_MAX};
 
+use super::Context;
 use super::effects::{crash_failure, end_job, expire, replan_lost_stages};
-use super::{Context, not_yours};
-use crate::command::{Event, Rejection, Reply, WorkerInfo};
+use crate::command::{Event, Rejection, Reply, WorkerInfo, not_yours};
 use crate::limits::{WORKER_INFO_BYTES_MAX, WORKERS_LIVE_MAX};
 use crate::state::credit::SlotEnds;
 use crate::state::secrets::AnnouncedSecrets;

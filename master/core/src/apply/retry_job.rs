@@ -12,8 +12,8 @@ use vivat_shared::limits::JOB_KEY_BYTES_MAX;
 
 use super::effects::{drop_kept_stages, drop_kept_tasks, drop_notice, let_go, open_output};
 use super::submit_job::{check_output, check_quota};
-use super::{Context, check_job_change, not_yours, schedules};
-use crate::command::{Event, Rejection, Reply};
+use super::{Context, check_job_change, schedules};
+use crate::command::{Event, Rejection, Reply, not_yours};
 use crate::level::Level;
 use crate::limits::{JOBS_ACTIVE_MAX, RETRY_NUMBER_MAX};
 use crate::state::{

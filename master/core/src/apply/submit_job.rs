@@ -14,13 +14,13 @@ use vivat_shared::view::AttemptCounts;
 
 use super::effects::{asks_to_replace, open_output, output_name};
 use super::open_dataset::check_not_of_job;
-use super::{Context, check_dataset_change, not_yours};
-use crate::command::{Event, Rejection, Reply};
+use super::{Context, check_dataset_change};
+use crate::command::{Event, Rejection, Reply, not_yours};
+use crate::keys::find_key;
 use crate::level::Level;
 use crate::limits::{JOBS_ACTIVE_MAX, OWNER_JOBS_ACTIVE_MAX, OWNER_SPEC_BYTES_MAX, SPEC_BYTES_MAX};
 use crate::state::job::{hosts, writes_dataset};
 use crate::state::{Active, History, Job, Life, Logs, Reuse, State};
-use crate::view::find_key;
 
 pub(super) fn apply(
     context: &mut Context<'_>,

@@ -14,8 +14,7 @@ use vivat_shared::schedule::{
     OVERDUE_AFTER_MS, Run, RunState, ScheduleSpec, SkippedTimes, Trigger,
 };
 
-use crate::apply::not_yours;
-use crate::command::{Due, Rejection};
+use crate::command::{Due, Rejection, not_yours};
 use crate::limits::{RUNS_KEPT_MAX, SKIPPED_LISTED_MAX};
 
 /// A success of the schedule that this one follows.

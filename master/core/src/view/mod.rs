@@ -4,7 +4,6 @@
 mod attempts;
 mod faults;
 mod find;
-mod keys;
 mod mark;
 mod schedules;
 mod statement;
@@ -27,7 +26,6 @@ use crate::state::{Active, Ended, Job, JobEnd, Life, Notice, Phase, Presence, St
 
 pub use attempts::{AttemptReader, Step, held_ms, running};
 pub use find::{JobsFound, TextSearch, with_failed_inputs};
-pub use keys::{find_key, key_usage};
 pub use mark::JobMark;
 pub use schedules::{ScheduleCounts, schedule, schedule_counts};
 pub use tasks_waiting::tasks_waiting;

@@ -26,12 +26,12 @@ use datafusion::prelude::SessionContext;
 use parking_lot::Mutex;
 use vivat_shared::shown::thousands;
 
-use self::estimate::{CommonTables, Estimator};
 pub(crate) use self::estimate::Estimate;
+use self::estimate::{CommonTables, Estimator};
 pub(crate) use self::samples::Samples;
 use self::switches::Switch;
 pub(crate) use self::switches::{Rule, Switches};
-use crate::source::Table;
+use crate::source::{SampledCounts, Table};
 
 /// Gives the rules of one plan their switches and estimates, and collects their choices.
 #[derive(Debug, Default)]
@@ -51,13 +51,16 @@ impl Chooser {
         }
     }
 
-    /// Lets all passes of a session find this chooser.
+    /// Lets all passes and scans of a session find this chooser.
     pub(crate) fn install(self, session: &SessionContext) {
-        session
-            .state_ref()
-            .write()
-            .config_mut()
-            .set_extension(Arc::new(self));
+        let chooser = Arc::new(self);
+        let state = session.state_ref();
+        let mut state = state.write();
+        state.config_mut().set_extension(chooser.clone());
+        let counts = SampledCounts(Box::new(move |table, column| {
+            chooser.sampled_distinct(table, column)
+        }));
+        state.config_mut().set_extension(Arc::new(counts));
     }
 
     /// Returns the chooser of a script's session. Other sessions get one without samples.
@@ -102,7 +105,7 @@ impl Chooser {
     }
 
     /// Returns the distinct values of a column, if some rule has needed a sample of it.
-    pub(crate) fn sampled_distinct(&self, table: &Table, column: &str) -> Option<usize> {
+    fn sampled_distinct(&self, table: &Table, column: &str) -> Option<usize> {
         estimate::sampled_distinct(&self.samples, table, column)?
             .try_into()
             .ok()

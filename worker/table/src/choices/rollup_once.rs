@@ -27,7 +27,7 @@ use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, Physic
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, PhysicalExpr};
 
 use super::{Chooser, Rule};
-use crate::dialect::rules::joins::estimated_rows;
+use crate::inspect::estimated_rows;
 use crate::trees::RewriteTree;
 
 type Plan = Arc<dyn ExecutionPlan>;

@@ -12,7 +12,6 @@
 pub(crate) mod coercion;
 pub(crate) mod growth;
 pub(crate) mod passes;
-pub(crate) mod plans;
 pub(crate) mod rules;
 pub(crate) mod syntax;
 pub(crate) mod text_values;

@@ -25,9 +25,9 @@ use super::average::WatchedAverage;
 use super::kinds::Difference;
 use super::suspects::Suspects;
 use super::values;
-use crate::dialect::rules::durations::date_part;
 use crate::functions::self_sorting::sorts_itself;
 use crate::functions::whole::WHOLE;
+use crate::inspect::date_part;
 
 pub(super) const WATCH: &str = "watch";
 const DIVIDE: &str = "divide";

@@ -14,7 +14,7 @@ use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast};
 
-use crate::dialect::growth::pins::pinned;
+use crate::inspect::pinned;
 use crate::lineage::{Origin, origin};
 use crate::types::contains;
 

@@ -69,7 +69,7 @@ pub(crate) use self::refusal::Refusal;
 pub(crate) use self::scan::{Access, Scan};
 pub(crate) use self::selection::Selection;
 pub(crate) use self::settings::Settings;
-pub(crate) use self::table::Table;
+pub(crate) use self::table::{SampledCounts, Table};
 pub(crate) use self::tags::{
     Conversion, TextTag, has_no_values, has_tags, inherit_emptiness, json_remark,
 };

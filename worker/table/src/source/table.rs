@@ -28,7 +28,6 @@ use super::{
     Extra, PlannedTable, ROW, Settings, TableKind, csv, delta, folders, json, lines, no_table,
     text, whole,
 };
-use crate::choices::Chooser;
 use crate::delta::read::Bounds;
 use crate::types::ipc;
 
@@ -372,10 +371,14 @@ impl Table {
     ///
     /// DataFusion takes a key without bounds for unique. A million rows joined with ten would
     /// then seem to be ten, and become the hash table of the next join.
-    fn with_sampled_counts(&self, mut statistics: Statistics, chooser: &Chooser) -> Statistics {
+    fn with_sampled_counts(
+        &self,
+        mut statistics: Statistics,
+        counts: &SampledCounts,
+    ) -> Statistics {
         let fields = self.schema.table_schema().fields();
         for (field, column) in fields.iter().zip(&mut statistics.column_statistics) {
-            if let Some(count) = chooser.sampled_distinct(self, field.name()) {
+            if let Some(count) = counts.0(self, field.name()) {
                 column.distinct_count = Precision::Inexact(count);
             }
         }
@@ -484,8 +487,10 @@ impl TableProvider for Table {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let wanted = self.wanted(session, filters)?;
         let mut statistics = self.statistics_of(&wanted);
-        if !self.has_stated_types() {
-            statistics = self.with_sampled_counts(statistics, &Chooser::from_state(session));
+        if !self.has_stated_types()
+            && let Some(counts) = session.config().get_extension::<SampledCounts>()
+        {
+            statistics = self.with_sampled_counts(statistics, &counts);
         }
         let scan = self
             .scan_builder()
@@ -496,3 +501,8 @@ impl TableProvider for Table {
         Ok(DataSourceExec::from_data_source(scan.build()))
     }
 }
+
+/// Tells the scans of a session the distinct values of a column, if a sample has shown them.
+pub(crate) struct SampledCounts(pub(crate) Box<DistinctValues>);
+
+type DistinctValues = dyn Fn(&Table, &str) -> Option<usize> + Send + Sync;

@@ -19,11 +19,12 @@ use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
 use vivat_shared::limits::{REDUCERS_MAX, STAGES_MAX};
 
 use super::keys::drops_unmatched;
-use super::leaf::no_rows;
 use super::ranges::Ranging;
 use super::twins::are_twins;
 use super::{Division, Node, Parts, Plan, Role, Stage, Value};
 use crate::dialect::rules::joins::{self, Sides};
+use crate::inspect::estimated_rows;
+use crate::leaf::no_rows;
 use crate::source::Scan;
 use crate::tuning::Tuning;
 
@@ -180,7 +181,7 @@ impl Cutter {
 
     /// Returns true if one task would encode a result that may be large.
     fn needs_more_encoders(&self, plan: &Plan) -> bool {
-        let is_small = joins::estimated_rows(plan)
+        let is_small = estimated_rows(plan)
             .is_some_and(|rows| self.tuning.is_small(rows.saturating_mul(ROW_BYTES)));
         partitions(plan) == 1 && self.tuning.slots() > 1 && !is_small
     }

@@ -22,13 +22,13 @@ use vivat_shared::attempt::InputFile;
 use super::cut::is_row_by_row;
 use super::exchange::{Divider, Fetcher, Reading, whole};
 use super::keys::{KeyTest, in_input_columns};
-use super::leaf::{Leaf, chained, one_batch};
 use super::ranges::{self, Boundaries};
 use super::share::{Share, runs_of};
 use super::{
     Division, JoinOutline, MergeTask, Node, Phase, Plan, Role, Stage, Stages, Value, sort,
 };
 use crate::choices::range_join::with_optional_index;
+use crate::leaf::{Leaf, chained, one_batch};
 use crate::sink::Partitioner;
 use crate::source::{Access, Scan};
 use crate::trees::RewriteTree;

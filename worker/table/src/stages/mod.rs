@@ -11,7 +11,6 @@ mod cut;
 pub(crate) mod exchange;
 mod identity;
 mod keys;
-mod leaf;
 mod local;
 mod merge;
 mod node;
@@ -36,7 +35,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use self::buckets::Bucketing;
 use self::cut::Cutter;
-pub(crate) use self::leaf::resumed;
 pub(crate) use self::local::Local;
 use self::merge::MergeStages;
 pub(crate) use self::merge::{MergeTask, Phase};
@@ -44,8 +42,9 @@ use self::node::{Node, Role};
 pub(crate) use self::outline::JoinOutline;
 use self::ranges::Ranging;
 use crate::choices::Chooser;
-use crate::dialect::plans::has_expression;
 use crate::differences::Suspects;
+use crate::inspect::has_expression;
+use crate::leaf::no_rows;
 use crate::merge::Merge;
 use crate::plan::has_volatile_call;
 use crate::plan::logical::Logical;
@@ -240,7 +239,7 @@ impl Stages {
 
     /// Returns the plan of a job that has no new rows.
     fn idle(script: &Script, plan_inputs: &PlanInputs) -> Self {
-        let whole = leaf::no_rows(Arc::new(Schema::empty()));
+        let whole = no_rows(Arc::new(Schema::empty()));
         Self {
             stages: vec![Stage::undivided(whole.clone())],
             whole,

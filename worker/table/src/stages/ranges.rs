@@ -29,8 +29,8 @@ use futures_util::TryStreamExt;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::cut::is_row_by_row;
-use super::leaf::no_rows;
 use super::{Division, Node, Plan, Role, Stage, insert, sort};
+use crate::leaf::no_rows;
 use crate::source::Scan;
 use crate::tuning::Tuning;
 

@@ -8,9 +8,9 @@ use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 
 use super::exchange::{Index, Reading, Run, index_bytes};
-use super::leaf::{chained, no_rows};
 use super::skew::{self, Input, STEPS};
 use super::{Local, Node, Plan, Role, buckets, sort};
+use crate::leaf::{chained, no_rows};
 
 /// The sizes of partitions come from the indexes of at most this many parts.
 const SAMPLED_PARTS_MAX: u64 = 16;

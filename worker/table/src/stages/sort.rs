@@ -22,7 +22,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures_util::{TryStreamExt, stream};
 
 use super::Plan;
-use super::leaf::{Leaf, resumed};
+use crate::leaf::{Leaf, resumed};
 
 /// The rows, their copy in one batch, and their keys are in memory together.
 const COPIES: usize = 3;

@@ -30,8 +30,8 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::leaf::{Leaf, no_rows, resumed};
 use super::{Local, Node, Plan, Role};
+use crate::leaf::{Leaf, no_rows, resumed};
 use crate::plan::session::SMALL_BATCH_ROWS;
 
 /// The fraction of a task's memory for one hash table. Its rows are copied once, and the stage may

@@ -7,6 +7,7 @@ mod loads;
 mod programs;
 mod queries;
 mod random;
+mod ranges;
 mod read_back;
 mod shortcuts;
 mod sqllogic;

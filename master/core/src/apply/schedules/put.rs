@@ -9,9 +9,9 @@ use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::schedule::{ScheduleSpec, Trigger};
 
 use super::{check_advance, conflict, skip};
+use crate::apply::Context;
 use crate::apply::effects::release_dataset;
-use crate::apply::{Context, not_yours};
-use crate::command::{Advance, Rejection, Reply};
+use crate::command::{Advance, Rejection, Reply, not_yours};
 use crate::limits::{
     OWNER_SCHEDULE_BYTES_MAX, OWNER_SCHEDULES_MAX, SCHEDULE_BYTES_MAX, SCHEDULES_MAX,
 };

@@ -23,7 +23,7 @@ use super::bounds::BOUNDS_MAX;
 use super::keyed::has_few_keys;
 use super::probe::{Chunk, EarlierMatches, Prober};
 use super::{LEFT, LOOPED_ROWS_MAX, Plan, RIGHT, RangeJoinExec};
-use crate::stages::resumed;
+use crate::leaf::resumed;
 
 pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
 

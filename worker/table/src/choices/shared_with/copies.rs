@@ -9,8 +9,7 @@ use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, MaterializedCtePlan}
 
 use super::filters::{self, FilteredColumns};
 use crate::choices::expressions::may_fail;
-use crate::dialect::plans::has_expression;
-use crate::dialect::rules::inherited_order::depends_on_order;
+use crate::inspect::{depends_on_order, has_expression};
 
 /// The equal copies of a named table, or of a part of one.
 pub(super) struct Copies {

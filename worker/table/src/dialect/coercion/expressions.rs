@@ -17,9 +17,9 @@ use super::table::{Place, is_null_word};
 use super::zones::is_utc;
 use super::{quotients, zones};
 use crate::dialect::growth::may_copy;
-use crate::dialect::plans::columns;
 use crate::functions::PIN;
 use crate::functions::whole::WHOLE;
+use crate::inspect::columns;
 
 impl Coercion {
     /// Rewrites an expression whose operands are rewritten already.

@@ -28,7 +28,7 @@ use self::operands::{Coercion, Scope};
 use self::table::Place;
 pub(crate) use self::table::{INTEGER_DIGITS, is_null_word};
 pub(crate) use self::zones::UTC;
-use super::growth::pins::pinned;
+use crate::inspect::pinned;
 
 /// Rewrites a finished plan. It must come before DataFusion's analyzer.
 pub(crate) fn coerce(plan: LogicalPlan) -> Result<LogicalPlan> {

@@ -14,7 +14,7 @@ use datafusion::logical_expr::{
 use super::expressions::project;
 use super::operands::{Coercion, Scope};
 use super::table::Place;
-use crate::dialect::plans::columns;
+use crate::inspect::columns;
 use crate::trees::{RewritePlan, RewriteTree};
 
 impl Coercion {

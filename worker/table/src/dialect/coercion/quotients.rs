@@ -10,8 +10,8 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, cast};
 
 use super::operands::Scope;
 use super::table::INTEGER_DIGITS;
-use crate::dialect::growth::pins::pinned;
 use crate::functions::whole::WHOLE;
+use crate::inspect::pinned;
 use crate::lineage::{Origin, origin};
 
 /// Truncates a division of such integers, and returns true.

@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, cast};
 
-use crate::dialect::growth::pins::pinned;
+use crate::inspect::pinned;
 use crate::lineage::{Origin, origin};
 
 /// The zone that columns of text get, too.

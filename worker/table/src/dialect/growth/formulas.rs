@@ -28,8 +28,8 @@ use parking_lot::Mutex;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::parts::{Part, PartPlanner, input_column};
-use super::pins::pinned;
 use super::{HEIGHT_MAX, is_higher, weight};
+use crate::inspect::pinned;
 use crate::trees::{RewritePlan, RewriteTree};
 
 /// A formula holds so many levels of a long chain like `a + b + c`.

@@ -111,19 +111,6 @@ pub(in crate::dialect) fn pin(expr: Expr, schema: &DFSchema) -> Expr {
     ))
 }
 
-/// Returns the expression within a pin, or `None` if this is no pin.
-pub(crate) fn pinned(expr: &Expr) -> Option<&Expr> {
-    if let Expr::Case(case) = expr
-        && let [(_, result)] = case.when_then_expr.as_slice()
-        && let Expr::TryCast(typed) = &**result
-        && let Expr::ScalarFunction(call) = &*typed.expr
-        && call.name() == PIN
-    {
-        return call.args.first();
-    }
-    None
-}
-
 /// Returns true if planning would fail without pins too. They can hide a derived name,
 /// and keep an item of `select` from matching its key of `group by`.
 pub(in crate::dialect) fn is_unrelated(error: &DataFusionError) -> bool {

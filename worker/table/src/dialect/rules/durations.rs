@@ -17,6 +17,8 @@ use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator, cast, lit};
 
+use crate::inspect::date_part;
+
 #[derive(Debug)]
 pub(crate) struct Durations;
 
@@ -64,12 +66,6 @@ fn counts_days(expr: &Expr, schema: &DFSchema) -> bool {
 
 fn days(date: Expr) -> Expr {
     cast(cast(date, DataType::Date32), DataType::Int64)
-}
-
-/// Reads the first argument of `date_part`, in any of its spellings.
-pub(crate) fn date_part(name: &Expr) -> Option<DatePart> {
-    let name = name.as_literal()?.try_as_str()??;
-    name.trim_matches(['\'', '"']).parse().ok()
 }
 
 /// Returns after how many seconds a part begins at 0 again. Milliseconds include the seconds.

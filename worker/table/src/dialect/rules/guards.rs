@@ -19,8 +19,8 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{merge_schema, split_binary};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, lit};
 
-use crate::dialect::plans::has_expression;
 use crate::differences::is_watch;
+use crate::inspect::has_expression;
 use crate::trees::{RewritePlan, RewriteTree};
 
 /// Rewrites an optimized plan, in which the `where` of a subquery has met that of its reader.

@@ -29,22 +29,8 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::dialect::plans::{columns, has_expression};
+use crate::inspect::{BY_POSITION, columns, depends_on_order, has_expression};
 use crate::trees::{RewritePlan, RewriteTree};
-
-/// The functions whose value depends on the order of the rows.
-pub(super) const BY_POSITION: [&str; 10] = [
-    "any_value",
-    "array_agg",
-    "first_value",
-    "lag",
-    "last_value",
-    "lead",
-    "nth_value",
-    "ntile",
-    "row_number",
-    "string_agg",
-];
 
 #[derive(Debug)]
 pub(crate) struct InheritOrder;
@@ -94,26 +80,6 @@ impl AnalyzerRule for InheritOrder {
 struct Search {
     /// How many operators have got an order so far. It makes the names of their keys unique.
     operators: usize,
-}
-
-/// Returns true if a call may give another value when rows with equal keys come in another order.
-pub(crate) fn depends_on_order(call: &Expr) -> bool {
-    match call {
-        Expr::Alias(alias) => depends_on_order(&alias.expr),
-        Expr::AggregateFunction(call) => {
-            let name = call.func.name();
-            BY_POSITION.contains(&name) || name == "mode"
-        }
-        Expr::WindowFunction(call) => {
-            let (name, frame) = (call.fun.name(), &call.params.window_frame);
-            let has_all_rows = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
-            // Rows with equal keys have one rank.
-            let is_rank = name.ends_with("rank") || name == "cume_dist";
-            BY_POSITION.contains(&name)
-                || frame.units == WindowFrameUnits::Rows && !has_all_rows && !is_rank
-        }
-        _ => false,
-    }
 }
 
 /// Returns true if a plan may need the rows of a materialized table in their order.

@@ -14,11 +14,10 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, Result};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, PartitionMode};
-use datafusion::physical_plan::{
-    ExecutionPlan, ExecutionPlanProperties, StatisticsArgs, StatisticsContext,
-};
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 
 use crate::choices::range_join::nested_loop;
+use crate::inspect::estimated_rows;
 use crate::trees::RewriteTree;
 use crate::tuning::Tuning;
 
@@ -76,15 +75,6 @@ impl HashInstead {
             None => false,
         }
     }
-}
-
-pub(crate) fn estimated_rows(plan: &Plan) -> Option<u64> {
-    let statistics = StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new());
-    statistics
-        .ok()?
-        .num_rows
-        .get_value()
-        .map(|rows| *rows as u64)
 }
 
 impl PhysicalOptimizerRule for HashInstead {

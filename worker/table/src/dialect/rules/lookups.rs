@@ -30,7 +30,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::dialect::plans::columns;
+use crate::inspect::columns;
 use crate::trees::{RewritePlan, RewriteTree};
 
 const FOUND: &str = "__found";

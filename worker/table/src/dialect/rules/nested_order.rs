@@ -27,8 +27,8 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use super::inherited_order::BY_POSITION;
-use crate::dialect::plans::columns;
+use crate::inspect::BY_POSITION;
+use crate::inspect::columns;
 use crate::trees::{RewritePlan, RewriteTree};
 
 /// Rewrites the orders of calls as an expression, before their frames get types. As a rule, it

@@ -19,7 +19,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::dialect::plans::columns;
+use crate::inspect::columns;
 use crate::trees::RewritePlan;
 
 #[derive(Debug)]

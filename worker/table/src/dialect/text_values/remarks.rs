@@ -6,7 +6,7 @@ use vivat_engine::scalar::UNITS;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::Scope;
-use crate::dialect::growth::pins::pinned;
+use crate::inspect::pinned;
 use crate::source::json_remark;
 
 /// The results of these functions have the unit of their first argument.

@@ -8,9 +8,9 @@ use futures_util::TryStreamExt;
 
 use super::set::{BLOOM_BYTES_PER_KEY, KeySet, keys_of};
 use super::{FEW_BYTES, KeyFilter, KeySource, StoredSet};
+use crate::leaf::one_batch;
 use crate::source::Scan;
 use crate::stages::exchange::whole;
-use crate::stages::leaf::one_batch;
 use crate::stages::{Local, Node, Plan};
 
 /// The fraction of a slot's memory for the keys of one source, while they are collected.

@@ -6,8 +6,8 @@ use vivat_shared::limits::STAGES_MAX;
 
 use super::set::KeySet;
 use super::{KeyFilter, StoredSet};
+use crate::leaf::no_rows;
 use crate::source::Scan;
-use crate::stages::leaf::no_rows;
 use crate::stages::{Node, Role, Stage, insert};
 use crate::tuning::Tuning;
 

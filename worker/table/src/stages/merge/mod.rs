@@ -18,8 +18,8 @@ use vivat_shared::limits::STAGES_MAX;
 use vivat_shared::stage::StageInput;
 
 pub(crate) use self::run::MergeTask;
-use super::leaf::no_rows;
 use super::{Division, Node, Role, Stage};
+use crate::leaf::no_rows;
 use crate::merge::{Marks, Merge};
 use crate::tuning::Tuning;
 

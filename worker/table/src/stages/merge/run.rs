@@ -15,12 +15,12 @@ use futures_util::{StreamExt, TryStreamExt};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{MergeStages, Phase};
+use crate::leaf::{no_rows, resumed};
 use crate::merge::{KeyRange, KeyRows, Mark, MarkedRows, Marks, Matcher, RowId};
 use crate::plan::session::session;
 use crate::removal::{OldFiles, SCANS_AT_ONCE, Work};
 use crate::stages::exchange::{Index, Reading, Writer, partition_of, whole};
 use crate::stages::keys::KeySet;
-use crate::stages::leaf::{no_rows, resumed};
 use crate::stages::share::runs_of;
 use crate::stages::skew::evenly;
 use crate::stages::{Local, Plan};

@@ -25,7 +25,7 @@ use datafusion::physical_plan::{
 
 use self::calls::Call;
 use self::stream::Windows;
-use crate::dialect::plans::has_expression;
+use crate::inspect::has_expression;
 use crate::trees::RewriteTree;
 
 type Plan = Arc<dyn ExecutionPlan>;

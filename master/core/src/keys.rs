@@ -1,4 +1,4 @@
-//! What users see of the keys of their jobs.
+//! Finds the job of a key, also after that job is forgotten.
 
 use vivat_shared::caller::Caller;
 use vivat_shared::keys::{KeyRecord, KeyUsage};

@@ -16,11 +16,11 @@ use datafusion::physical_plan::{
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 
-use super::Plan;
+type Plan = Arc<dyn ExecutionPlan>;
 
 type Open = dyn Fn(usize, Arc<TaskContext>) -> Result<SendableRecordBatchStream> + Send + Sync;
 
-pub(super) struct Leaf {
+pub(crate) struct Leaf {
     name: String,
     properties: Arc<PlanProperties>,
     open: Box<Open>,
@@ -29,7 +29,7 @@ pub(super) struct Leaf {
 impl Leaf {
     /// Keeps what is known of the rows of `replaced`. Operators above rely on their order, and on
     /// columns that are equal or constant.
-    pub(super) fn replace(
+    pub(crate) fn replace(
         replaced: &Plan,
         partitions: usize,
         open: impl Fn(usize, Arc<TaskContext>) -> Result<SendableRecordBatchStream>
@@ -41,7 +41,7 @@ impl Leaf {
     }
 
     /// Does the same, with a name that tells the monitor what needs memory.
-    pub(super) fn named(
+    pub(crate) fn named(
         name: &str,
         replaced: &Plan,
         partitions: usize,
@@ -106,7 +106,7 @@ impl ExecutionPlan for Leaf {
 }
 
 /// Returns an operator that runs these partitions one after the other.
-pub(super) fn chained(replaced: &Plan, partitions: Vec<(Plan, usize)>) -> Plan {
+pub(crate) fn chained(replaced: &Plan, partitions: Vec<(Plan, usize)>) -> Plan {
     let schema = replaced.schema();
     Leaf::replace(replaced, 1, move |_, task| {
         let open = move |(plan, partition): (Plan, usize)| plan.execute(partition, task.clone());
@@ -148,12 +148,12 @@ pub(crate) fn resumed(
 }
 
 /// Returns an operator of which nothing is known but its columns.
-pub(super) fn no_rows(schema: SchemaRef) -> Plan {
+pub(crate) fn no_rows(schema: SchemaRef) -> Plan {
     Arc::new(EmptyExec::new(schema))
 }
 
 /// Returns an operator that makes one batch.
-pub(super) fn one_batch<F: Future<Output = Result<RecordBatch>> + Send + 'static>(
+pub(crate) fn one_batch<F: Future<Output = Result<RecordBatch>> + Send + 'static>(
     schema: SchemaRef,
     make: impl Fn(Arc<TaskContext>) -> Result<F> + Send + Sync + 'static,
 ) -> Plan {

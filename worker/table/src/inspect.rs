@@ -1,0 +1,92 @@
+//! Small questions about plans and expressions that several passes ask.
+
+use std::sync::Arc;
+
+use datafusion::arrow::compute::DatePart;
+use datafusion::common::Result;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::{Expr, LogicalPlan, WindowFrameUnits};
+use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext};
+
+use crate::functions::PIN;
+
+/// The functions whose value depends on the order of the rows.
+pub(crate) const BY_POSITION: [&str; 10] = [
+    "any_value",
+    "array_agg",
+    "first_value",
+    "lag",
+    "last_value",
+    "lead",
+    "nth_value",
+    "ntile",
+    "row_number",
+    "string_agg",
+];
+
+/// Returns an expression for each column of a plan.
+pub(crate) fn columns(plan: &LogicalPlan) -> Vec<Expr> {
+    plan.schema().iter().map(Expr::from).collect()
+}
+
+/// Returns true if any expression of a plan or its subqueries, at any depth, passes the test.
+pub(crate) fn has_expression(plan: &LogicalPlan, test: fn(&Expr) -> bool) -> Result<bool> {
+    let ended = plan.apply_with_subqueries(|plan| {
+        plan.apply_expressions(|expr| {
+            Ok(if expr.exists(|inner| Ok(test(inner)))? {
+                TreeNodeRecursion::Stop
+            } else {
+                TreeNodeRecursion::Continue
+            })
+        })
+    })?;
+    Ok(ended == TreeNodeRecursion::Stop)
+}
+
+/// Returns true if a call may give another value when rows with equal keys come in another order.
+pub(crate) fn depends_on_order(call: &Expr) -> bool {
+    match call {
+        Expr::Alias(alias) => depends_on_order(&alias.expr),
+        Expr::AggregateFunction(call) => {
+            let name = call.func.name();
+            BY_POSITION.contains(&name) || name == "mode"
+        }
+        Expr::WindowFunction(call) => {
+            let (name, frame) = (call.fun.name(), &call.params.window_frame);
+            let has_all_rows = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
+            // Rows with equal keys have one rank.
+            let is_rank = name.ends_with("rank") || name == "cume_dist";
+            BY_POSITION.contains(&name)
+                || frame.units == WindowFrameUnits::Rows && !has_all_rows && !is_rank
+        }
+        _ => false,
+    }
+}
+
+/// Reads the first argument of `date_part`, in any of its spellings.
+pub(crate) fn date_part(name: &Expr) -> Option<DatePart> {
+    let name = name.as_literal()?.try_as_str()??;
+    name.trim_matches(['\'', '"']).parse().ok()
+}
+
+/// Returns the expression within a pin, if this is one (`dialect/growth/pins.rs`).
+pub(crate) fn pinned(expr: &Expr) -> Option<&Expr> {
+    if let Expr::Case(case) = expr
+        && let [(_, result)] = case.when_then_expr.as_slice()
+        && let Expr::TryCast(typed) = &**result
+        && let Expr::ScalarFunction(call) = &*typed.expr
+        && call.name() == PIN
+    {
+        return call.args.first();
+    }
+    None
+}
+
+pub(crate) fn estimated_rows(plan: &Arc<dyn ExecutionPlan>) -> Option<u64> {
+    let statistics = StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new());
+    statistics
+        .ok()?
+        .num_rows
+        .get_value()
+        .map(|rows| *rows as u64)
+}
