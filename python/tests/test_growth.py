@@ -127,6 +127,15 @@ def test_large_expression_works_in_each_clause(query: str) -> None:
     check(query, "--split-size=1KiB")
 
 
+@pytest.mark.parametrize("item", ["7000 // v", "s::int"])
+def test_filter_on_a_large_column_guards_an_earlier_step(item: str) -> None:
+    query = f"""with a as (select v, v {"+ v " * 20} x, {item} q from 't.csv'),
+        b as (select x {"+ v " * 20} y, q from a) select count(*), max(q) from b where y > 0"""
+    plain = f"select count(*), max({item}) from 't.csv' where v > 0"
+    _header, *rows = csv.reader(io.StringIO(sql(query).stdout))
+    assert rows == texts(duckdb.sql(plain).fetchall())
+
+
 def test_formula_keeps_overflows_remarks_and_names() -> None:
     ones = " + 1" * 40
     overflow = sql(f"select v + 9223372036854775300{ones} from 't.csv'", code=2)

@@ -3,7 +3,7 @@
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator};
 
 /// The usual functions in the conditions of joins. No value makes them fail, short of an overflow.
 const TOTAL_FUNCTIONS: [&str; 28] = [
@@ -54,6 +54,22 @@ pub(super) fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
         })
     });
     found.unwrap_or(true)
+}
+
+/// Returns true if an operator, or one below it, computes a column that may fail.
+pub(crate) fn has_failing_column(plan: &LogicalPlan) -> bool {
+    let columns: &[Expr] = match plan {
+        LogicalPlan::Projection(projection) => &projection.expr,
+        LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
+        LogicalPlan::Window(window) => &window.window_expr,
+        _ => &[],
+    };
+    plan.inputs().into_iter().any(|input| {
+        columns
+            .iter()
+            .any(|column| may_fail(column, input.schema()))
+            || has_failing_column(input)
+    })
 }
 
 fn is_widening(from: &DataType, to: &DataType) -> bool {

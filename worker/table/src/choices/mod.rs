@@ -8,7 +8,7 @@
 
 pub(crate) mod distinct_pairs;
 mod estimate;
-mod expressions;
+pub(crate) mod expressions;
 pub(crate) mod join_order;
 pub(crate) mod or_union;
 pub(crate) mod range_join;

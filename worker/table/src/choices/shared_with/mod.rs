@@ -31,7 +31,7 @@ use datafusion::logical_expr::{
 use self::copies::{Copies, is_copy};
 pub(crate) use self::narrow::narrow_tables;
 pub(crate) use self::subqueries::SubqueriesInTurn;
-use super::expressions::may_fail;
+use super::expressions::has_failing_column;
 use super::{Chooser, Rule};
 use crate::trees::RewritePlan;
 
@@ -84,21 +84,6 @@ fn saves_work(copies: &Copies, chooser: &Chooser, optimize: Optimize<'_>) -> boo
         || matches!(copies.plan, LogicalPlan::SubqueryAlias(_))
             && optimize(copies.plan.clone())
                 .is_ok_and(|plan| chooser.estimate(&plan).rows() <= read_rows / REDUCTION_MIN)
-}
-
-fn has_failing_column(plan: &LogicalPlan) -> bool {
-    let columns: &[Expr] = match plan {
-        LogicalPlan::Projection(projection) => &projection.expr,
-        LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
-        LogicalPlan::Window(window) => &window.window_expr,
-        _ => &[],
-    };
-    plan.inputs().into_iter().any(|input| {
-        columns
-            .iter()
-            .any(|column| may_fail(column, input.schema()))
-            || has_failing_column(input)
-    })
 }
 
 fn read_rows(plan: &LogicalPlan, chooser: &Chooser) -> u64 {

@@ -25,12 +25,20 @@ use datafusion::optimizer::push_down_limit::PushDownLimit;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use super::{HEIGHT_MAX, INLINED_NODES_MAX, operands, weight};
+use crate::choices::expressions::has_failing_column;
 use crate::lineage::{Origin, origin};
 use crate::trees::RewritePlan;
 
 pub(crate) const FENCE: &str = "fence";
 
+/// Up to this height and these nodes, DataFusion plans a query without fences in seconds.
+const UNFENCED_HEIGHT_MAX: usize = 80;
+const UNFENCED_NODES_MAX: usize = 10_000;
+
 pub(crate) fn add(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if must_let_filters_pass(&plan)? {
+        return Ok(plan);
+    }
     let fenced = plan.rewrite_up_with_subqueries(|mut operator| {
         if let LogicalPlan::Projection(projection) = &mut operator {
             fence_items(projection)?;
@@ -38,6 +46,27 @@ pub(crate) fn add(plan: LogicalPlan) -> Result<LogicalPlan> {
         Ok(Transformed::yes(operator))
     });
     Ok(fenced?.data)
+}
+
+/// Returns true if a fence could keep a filter from guarding an earlier step, like `1 / n`, and if
+/// the plan is small enough to do without fences.
+fn must_let_filters_pass(plan: &LogicalPlan) -> Result<bool> {
+    let (mut has_filter, mut needs_guard, mut needs_fences) = (false, false, false);
+    // Measuring takes as long as a size is large. So it goes upwards, and ends at the bounds.
+    plan.clone().rewrite_up_with_subqueries(|operator| {
+        has_filter |= matches!(operator, LogicalPlan::Filter(_) | LogicalPlan::Join(_));
+        if !needs_fences && let LogicalPlan::Projection(projection) = &operator {
+            let mut gets_fence = false;
+            needs_fences = projection.expr.iter().any(|item| {
+                let size = Size::from_expr(item, &projection.input);
+                gets_fence |= size.is_too_large();
+                size.height > UNFENCED_HEIGHT_MAX || size.inlined_nodes > UNFENCED_NODES_MAX
+            });
+            needs_guard |= gets_fence && has_failing_column(&projection.input);
+        }
+        Ok(Transformed::no(operator))
+    })?;
+    Ok(has_filter && needs_guard && !needs_fences)
 }
 
 fn fence_items(projection: &mut Projection) -> Result<()> {
