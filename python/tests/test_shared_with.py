@@ -80,6 +80,15 @@ def test_table_that_picks_among_ties_equals_itself(tables: Tables, table: str) -
     assert tables.rows(f"{table} {query}", "all=off", IN_STAGES) == [["500"]]
 
 
+@pytest.mark.parametrize("rows", ["@", "from (@) s"])
+def test_shared_limit_computes_no_column_for_a_dropped_row(tables: Tables, rows: str) -> None:
+    rows = rows.replace("@", "select i, 10 // i q from range(5) r(i)")
+    query = f"""with w as ({rows} limit 5)
+        select sum(i) from (select i from w union all select q from w where i > 0)"""
+    assert "once for 2 uses" in tables.run(f"explain {query}", "")
+    assert tables.rows(query, "") == [["30"]]
+
+
 def test_shared_table_reads_only_what_some_reader_wants(tables: Tables) -> None:
     query = """with w as (select *, row_number() over (partition by k order by id) r from t)
         select x.id, y.id from w x join w y using (r) where x.k = 1 and y.k = 2"""

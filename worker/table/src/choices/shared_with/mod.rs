@@ -16,6 +16,7 @@
 
 mod copies;
 mod filters;
+mod limits;
 mod narrow;
 mod subqueries;
 
@@ -54,18 +55,21 @@ pub(crate) fn share_tables(
         analyze.input = Arc::new(share_tables(query, chooser, optimize)?);
         return Ok(plan);
     }
-    // Each turn removes a copy. Large tables come first, because a table that only they read is
-    // then left with one use.
+    // Each turn removes a copy or lowers a limit. Large tables come first, because a table that
+    // only they read is then left with one use.
     loop {
         let chosen = copies::find(&plan)?.into_iter().find(|copies| {
             copies.picks_among_ties
                 || chooser.is_on(Rule::SharedWith)
                     && chooser.accepts(Rule::SharedWith, saves_work(copies, chooser, optimize))
         });
-        match chosen {
-            Some(copies) => plan = share(plan, &copies)?,
-            None => return Ok(plan),
-        }
+        let Some(copies) = chosen else {
+            return Ok(plan);
+        };
+        plan = match limits::lower(&copies.plan) {
+            Some((limit, lowered)) => replace_copies(plan, limit, &lowered)?,
+            None => share(plan, &copies)?,
+        };
     }
 }
 
@@ -124,15 +128,7 @@ fn share(plan: LogicalPlan, copies: &Copies) -> Result<LogicalPlan> {
         scan = LogicalPlanBuilder::new(scan).limit(0, Some(1))?.build()?;
     }
 
-    let replaced = plan.transform_down_with_subqueries(|plan| {
-        Ok(if matches!(plan, LogicalPlan::RecursiveQuery(_)) {
-            Transformed::new(plan, false, TreeNodeRecursion::Jump)
-        } else if is_copy(&plan, &copies.plan) {
-            Transformed::yes(scan.clone())
-        } else {
-            Transformed::no(plan)
-        })
-    })?;
+    let replaced = replace_copies(plan, &copies.plan, &scan)?;
 
     let declare = |continuation: LogicalPlan| -> Result<LogicalPlan> {
         if MaterializedCteScan::find_in(&continuation, id)?.is_empty() {
@@ -144,7 +140,7 @@ fn share(plan: LogicalPlan, copies: &Copies) -> Result<LogicalPlan> {
         )))
     };
     // The table is declared at the root, or else below the materialized tables that it reads.
-    let declared = replaced.data.rewrite_up_with_subqueries(|mut plan| {
+    let declared = replaced.rewrite_up_with_subqueries(|mut plan| {
         if let LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(outer)) = &mut plan
             && !MaterializedCteScan::find_in(&body, outer.id)?.is_empty()
         {
@@ -154,6 +150,19 @@ fn share(plan: LogicalPlan, copies: &Copies) -> Result<LogicalPlan> {
         Ok(Transformed::no(plan))
     })?;
     declare(declared.data)
+}
+
+fn replace_copies(plan: LogicalPlan, old: &LogicalPlan, new: &LogicalPlan) -> Result<LogicalPlan> {
+    let replaced = plan.transform_down_with_subqueries(|plan| {
+        Ok(if matches!(plan, LogicalPlan::RecursiveQuery(_)) {
+            Transformed::new(plan, false, TreeNodeRecursion::Jump)
+        } else if is_copy(&plan, old) {
+            Transformed::yes(new.clone())
+        } else {
+            Transformed::no(plan)
+        })
+    })?;
+    Ok(replaced.data)
 }
 
 /// Adds a line to `explain` for each materialized table of an optimized plan.
