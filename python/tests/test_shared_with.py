@@ -98,3 +98,14 @@ def test_shared_table_reads_only_what_some_reader_wants(tables: Tables) -> None:
     assert "predicate=k@" in scan
     assert tables.run(f"explain {query}", "", IN_STAGES) == plan
     assert tables.rows(query, "", IN_STAGES) == tables.expected(query)
+
+
+@pytest.mark.parametrize(
+    ("reader", "is_cut"),
+    [("limit 2 offset 3", True), ("where i > 9 limit 2", False), ("order by -i limit 2", False)],
+)
+def test_shared_table_ends_at_the_largest_limit(tables: Tables, reader: str, is_cut: bool) -> None:
+    query = f"""with w as (from range(1000) r(i) limit 777)
+        select a.i, b.i from (from w limit 1) a, (from w {reader}) b"""
+    assert ("fetch=777" not in tables.run(f"explain {query}", "")) == is_cut
+    assert tables.rows(query, "") == tables.expected(query)

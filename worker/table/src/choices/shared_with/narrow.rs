@@ -14,7 +14,8 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::utils::{conjunction, disjunction, split_conjunction};
 use datafusion::logical_expr::{
-    Expr, LogicalPlan, LogicalPlanBuilder, MaterializedCte, MaterializedCteId, MaterializedCtePlan,
+    Expr, FetchType, LogicalPlan, LogicalPlanBuilder, MaterializedCte, MaterializedCteId,
+    MaterializedCtePlan, SkipType,
 };
 
 use super::filters::only_column;
@@ -48,13 +49,20 @@ fn narrow(table: &mut MaterializedCte, state: &SessionState) -> Result<bool> {
         .flat_map(|reader| reader.columns.iter().copied())
         .collect();
     let condition = conjunction(used.iter().filter_map(|column| wanted(&readers, *column)));
-    if condition.is_none() && used.len() == schema.fields().len() {
+    let limit = readers
+        .iter()
+        .try_fold(0, |most: usize, reader| Some(most.max(reader.limit?)))
+        .filter(|limit| table.cte.max_rows().is_none_or(|rows| rows > *limit));
+    if condition.is_none() && limit.is_none() && used.len() == schema.fields().len() {
         return Ok(false);
     }
 
     let mut body = LogicalPlanBuilder::new_from_arc(table.cte.clone());
     if let Some(condition) = condition {
         body = body.filter(condition)?;
+    }
+    if limit.is_some() {
+        body = body.limit(0, limit)?;
     }
     let body = body.select(used)?.build()?;
     let schema = body.schema().clone();
@@ -100,12 +108,27 @@ fn wanted(readers: &[Reader], column: usize) -> Option<Expr> {
 struct Reader {
     columns: BTreeSet<usize>,
     conditions: BTreeMap<usize, Vec<Expr>>,
+    /// It reads only so many rows, whatever their values.
+    limit: Option<usize>,
 }
 
 impl Reader {
-    /// Returns `None` unless the plan is a scan of the table, or a filter or projection of one. The
-    /// optimizer has put a projection right above each scan that has unused columns.
+    /// Returns `None` unless the plan is a scan of the table, or a limit, filter or projection of
+    /// one. The optimizer has put a projection right above each scan that has unused columns.
     fn new(plan: &LogicalPlan, id: MaterializedCteId) -> Option<Self> {
+        if let LogicalPlan::Limit(limit) = plan
+            && !matches!(*limit.input, LogicalPlan::Filter(_) | LogicalPlan::Limit(_))
+            && let Ok(SkipType::Literal(skipped)) = limit.get_skip_type()
+            && let Ok(FetchType::Literal(Some(fetched))) = limit.get_fetch_type()
+        {
+            return Some(Self {
+                // A plan states its limits as signed numbers.
+                limit: skipped
+                    .checked_add(fetched)
+                    .filter(|rows| i64::try_from(*rows).is_ok()),
+                ..Self::new(&limit.input, id)?
+            });
+        }
         let (condition, below) = match plan {
             LogicalPlan::Filter(filter) => (Some(&filter.predicate), &*filter.input),
             _ => (None, plan),
@@ -142,6 +165,7 @@ impl Reader {
         Some(Self {
             columns,
             conditions,
+            limit: None,
         })
     }
 }
