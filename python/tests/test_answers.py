@@ -18,6 +18,11 @@ QUERIES = {
     "minutes": """select day(u), minute(u), second(u), millisecond(u), microsecond(u),
             extract(minute from u), date_part('mins', u), minute(timestamp '9999-12-31' - t)
         from (select t, t - timestamp '2024-01-04' u from few)""",
+    "mean of 800 years": """select epoch(avg(d::timestamp - timestamp '1924-01-01')),
+        count(*) from few""",
+    "moving means of centuries": """select id,
+        epoch(avg(d::timestamp - timestamp '1924-01-01') over (order by id rows 3 preceding)),
+        epoch(avg(d::timestamp - timestamp '1924-01-01') over ()) from few""",
     "named numbers": "select 2024 a, -1 b, (5) c, n, count(*) from few group by a, b, (c), n",
     "names of divisions": """select (id * 2 / 2)::int, id * 2 // 2, sum(n / 1)::int, sum(n // 1)
         from few group by id""",

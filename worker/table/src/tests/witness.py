@@ -15,6 +15,8 @@ database = duckdb.connect(
     }
 )
 database.sql("set timezone = 'UTC'")
+# After two seconds, the bar would appear among the answers.
+database.sql("set enable_progress_bar = false")
 for line in sys.stdin:
     try:
         result = database.sql(json.loads(line))

@@ -9,7 +9,6 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, internal_err};
-use datafusion::logical_expr::expr::WindowFunctionParams;
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, Projection,
@@ -128,7 +127,7 @@ impl AnalyzerRule for CheckedSums {
                     if before == now {
                         column
                     } else {
-                        cast(column, before.data_type().clone())
+                        narrowed(column, before.data_type())
                             .alias_qualified(table.cloned(), before.name())
                     }
                 },
@@ -140,33 +139,35 @@ impl AnalyzerRule for CheckedSums {
     }
 }
 
-/// Returns the calls with wide sums, or `None` if none of them adds integers up.
+/// Returns the calls with wide sums, or `None` if none of them adds integers or durations up.
 fn widened(calls: &[Expr], input: &LogicalPlan) -> Option<Vec<Expr>> {
     let (mut calls, mut is_changed) = (calls.to_vec(), false);
     for summed in calls.iter_mut().filter_map(summed) {
-        if summed
-            .get_type(input.schema())
-            .is_ok_and(|data_type| data_type.is_integer())
-        {
-            *summed = cast(summed.clone(), WIDE);
-            is_changed = true;
-        }
+        *summed = match summed.get_type(input.schema()) {
+            // 64 bits of nanoseconds are only 292 years.
+            Ok(DataType::Duration(_)) => cast(cast(summed.clone(), DataType::Int64), WIDE),
+            Ok(data_type) if data_type.is_integer() => cast(summed.clone(), WIDE),
+            _ => continue,
+        };
+        is_changed = true;
     }
     is_changed.then_some(calls)
 }
 
-/// Returns the argument of a call of `sum`.
+fn narrowed(wide: Expr, data_type: &DataType) -> Expr {
+    match data_type {
+        DataType::Duration(_) => cast(cast(wide, DataType::Int64), data_type.clone()),
+        _ => cast(wide, data_type.clone()),
+    }
+}
+
+/// Returns the argument of a call of `sum` or `avg`. The integers of `avg` are doubles by now.
 fn summed(call: &mut Expr) -> Option<&mut Expr> {
+    let adds = |name: &str| matches!(name, "sum" | "avg");
     match call {
         Expr::Alias(alias) => summed(&mut alias.expr),
-        Expr::AggregateFunction(aggregate) if aggregate.func.name() == "sum" => {
-            aggregate.params.args.first_mut()
-        }
-        Expr::WindowFunction(window) => {
-            let (function, WindowFunctionParams { args, .. }) = (&window.fun, &mut window.params);
-            let is_sum = function.name() == "sum";
-            args.first_mut().filter(|_| is_sum)
-        }
+        Expr::AggregateFunction(call) if adds(call.func.name()) => call.params.args.first_mut(),
+        Expr::WindowFunction(call) if adds(call.fun.name()) => call.params.args.first_mut(),
         _ => None,
     }
 }
