@@ -54,7 +54,10 @@ TIES = [
 def tables(tmp_path_factory: pytest.TempPathFactory) -> Tables:
     folder = tmp_path_factory.mktemp("shared")
     duckdb.sql(ROWS).write_parquet(f"{folder}/t.parquet", row_group_size=10240)
-    return Tables(folder)
+    tables = Tables(folder)
+    # DuckDB shares every such table, so it also divides in rows that no reader wants.
+    tables.witness.sql("set error_on_division_by_zero = false")
+    return tables
 
 
 def scans(plan: str) -> list[str]:
