@@ -26,9 +26,9 @@ const RULES: [(&str, Rule, Duration); 3] = [
 const INPUT_BYTES: usize = 2 * 1024 * 1024;
 /// How soon after a job's end a client must be told of it over a healed link.
 const TOLD_WITHIN: Duration = Duration::from_secs(15);
-/// Larger than the request that precedes a submission and asks for the workers, and smaller
-/// than the submission, which the test makes long for this purpose.
-const SUBMISSION_BYTES_MIN: u64 = 700;
+/// Larger than the requests that precede a submission, which ask for its key and for the workers.
+/// The test makes the submission long, so that it passes this mark.
+const SUBMISSION_BYTES_MIN: u64 = 1_000;
 
 /// For each rule, runs a job, applies the rule to the links in the middle of it, and checks
 /// the job.
