@@ -25,7 +25,9 @@ use vivat_shared::dataset::{
 use vivat_shared::ids::AttemptId;
 use vivat_shared::job::JobSpec;
 use vivat_shared::job_query::JobQuery;
+use vivat_shared::keys::KeyRecord;
 use vivat_shared::logs::LogEntry;
+use vivat_shared::schedule::{ScheduleSpec, ScheduleView};
 use vivat_shared::timeline::AttemptSpan;
 use vivat_shared::view::{JobView, WorkerView};
 
@@ -39,7 +41,7 @@ pub const DETAILS: Target = Target::new("error_details", details, detail_values)
 type Check = fn(&[u8]);
 
 /// First the messages with a domain type, then those that are read field by field.
-const CHECKS: [Check; 161] = [
+const CHECKS: [Check; 178] = [
     |bytes| both::<v1::JobSpec, JobSpec>(bytes),
     |bytes| both::<v1::Job, JobView>(bytes),
     |bytes| both::<v1::JobFailure, JobFailure>(bytes),
@@ -201,6 +203,23 @@ const CHECKS: [Check; 161] = [
     message::<v1::AnnounceSecretsResponse>,
     message::<v1::AnnouncedSecret>,
     message::<v1::WorkerSecrets>,
+    |bytes| both::<v1::KeyRecord, KeyRecord>(bytes),
+    |bytes| both::<v1::PutScheduleRequest, ScheduleSpec>(bytes),
+    |bytes| both::<v1::Schedule, ScheduleView>(bytes),
+    message::<v1::FindKeyRequest>,
+    message::<v1::FindKeyResponse>,
+    message::<v1::ListKeyUsageResponse>,
+    message::<v1::PutScheduleResponse>,
+    message::<v1::ListSchedulesRequest>,
+    message::<v1::ListSchedulesResponse>,
+    message::<v1::GetScheduleRequest>,
+    message::<v1::GetScheduleResponse>,
+    message::<v1::PauseScheduleRequest>,
+    message::<v1::ResumeScheduleRequest>,
+    message::<v1::ResumeScheduleResponse>,
+    message::<v1::RunScheduleRequest>,
+    message::<v1::RunScheduleResponse>,
+    message::<v1::RemoveScheduleRequest>,
 ];
 
 fn conversions(bytes: &[u8]) {
