@@ -71,6 +71,7 @@ mod config;
 mod draft;
 pub mod formats;
 mod process;
+mod requirements;
 #[cfg(test)]
 #[cfg(not(lite))]
 mod surface_tests;
@@ -243,6 +244,7 @@ fn run(invocation: Invocation) -> ExitCode {
             .enable_all()
             .build()
             .map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
+        let script_watch = runtime.spawn(process::parent::end_with_script(app.cluster.is_none()));
         let result = runtime.block_on(async {
             let result = match commands::dispatch(&app, cli.command, &given).await {
                 Ok(()) => Ok(()),
@@ -251,6 +253,7 @@ fn run(invocation: Invocation) -> ExitCode {
             app.finish().await;
             result
         });
+        script_watch.abort();
         // What still runs on blocking threads ends with the process.
         threads::drop_in_background(runtime);
         result

@@ -72,6 +72,7 @@ pub async fn follow(
     let deadline = tokio::time::sleep(limit);
     tokio::pin!(deadline);
     let mut ticks = tokio::time::interval(TICK);
+    let mut installing = Box::pin(super::installing::first_status(client, job));
     loop {
         tokio::select! {
             biased;
@@ -93,6 +94,7 @@ pub async fn follow(
             () = &mut deadline => return Ok(Ended::TimedOut),
             Some(lines) = delays.queue.recv() => progress.delays(job, &lines),
             Some(remark) = remarks.queue.recv() => progress.remark(app, remark),
+            text = &mut installing, if progress.wants_installation() => progress.installation(text),
             _ = ticks.tick() => {
                 let view = leadership.borrow().clone();
                 progress.tick(job, &view);

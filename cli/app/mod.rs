@@ -2,6 +2,7 @@
 
 pub mod confirm;
 pub mod follow;
+mod installing;
 pub mod logs;
 pub mod progress;
 pub mod screen;

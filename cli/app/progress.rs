@@ -19,7 +19,7 @@ use vivat_view::health::is_held_up;
 use vivat_view::progress::{Change, Position, WHOLE, pace, share};
 use vivat_view::quantity::counted;
 use vivat_view::reasons::replans;
-use vivat_view::{format, stages};
+use vivat_view::{format, installation, stages};
 
 use crate::app::{App, logs};
 use crate::args::ProgressChoice;
@@ -75,6 +75,7 @@ pub struct Progress {
     gap_told: Option<Instant>,
     /// The time without a leader after which the next line says so.
     gap_next: Duration,
+    has_told_installation: bool,
     pub is_watch: bool,
 }
 
@@ -97,6 +98,7 @@ impl Progress {
             last_text: String::new(),
             gap_told: None,
             gap_next: GAP_SHOWN,
+            has_told_installation: false,
         }
     }
 
@@ -158,6 +160,20 @@ impl Progress {
             Form::Bar(bar, _) => bar.suspend(|| app.note_early(remark)),
             Form::Lines | Form::Json | Form::Nothing => app.note_early(remark),
         }
+    }
+
+    /// Returns true if the job may install packages, and that has not been shown yet.
+    pub fn wants_installation(&self) -> bool {
+        let latest = self.latest.as_ref();
+        !self.has_told_installation
+            && latest.is_some_and(|change| installation::is_possible(&change.job))
+    }
+
+    /// Shows an installation as a line of the job's log, which the Python module prints, too.
+    pub fn installation(&mut self, text: String) {
+        self.has_told_installation = true;
+        let input = "vivat".to_owned();
+        self.print_logs(&[echo::Line { input, text }]);
     }
 
     /// Updates the progress as time passes, and says if there is no leader.

@@ -27,6 +27,10 @@ pub struct EachArgs {
     /// Keep standard output as a result with this name
     #[arg(long, value_name = "NAME")]
     pub stdout: Option<String>,
+    /// Python packages for the command: a requirements or lock file, pyproject.toml, a project's
+    /// folder, or one like pillow==11.0.0
+    #[arg(long, value_name = "FROM")]
+    pub requirements: Vec<String>,
     /// Submit the job to the cluster, and print its id
     #[arg(long)]
     pub detach: bool,

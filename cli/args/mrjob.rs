@@ -10,16 +10,19 @@ use super::settings::JobArgs;
     long_about = "Run an mrjob script as it is, and print its result.\n\nThe script is asked for \
         its steps; each becomes a step of one job, whose mappers, combiners and reducers are the \
         script's, run by `exec` on the workers. The script and the files that it names go with \
-        the job; workers need Python, and mrjob unless `-- --bootstrap-mrjob` sends it along.",
+        the job; workers need Python, and mrjob unless --requirements installs it.",
     after_help = "Examples:\n  vivat mrjob word_freq.py 'books/*.txt'\n  \
         vivat mrjob top_words.py books/*.txt --reducers 2 -- --top 20\n  \
         vivat mrjob --python venv/bin/python stop_words.py a.txt --output out -- --stop s.txt\n  \
         vivat mrjob visits.py 'logs/*.gz' -D mapreduce.job.reduces=4 --output-dir out"
 )]
 pub struct MrjobArgs {
-    /// Python interpreter that has mrjob installed; tasks use it too
+    /// The Python that has mrjob; tasks use it too
     #[arg(long, value_name = "PYTHON", env = "VIVAT_PYTHON")]
     pub python: Option<String>,
+    /// Packages for the tasks: a file, a project's folder or NAME==VERSION
+    #[arg(long, value_name = "FROM")]
+    pub requirements: Vec<String>,
     /// The script
     #[arg(value_name = "SCRIPT.py")]
     pub script: String,

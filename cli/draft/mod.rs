@@ -235,6 +235,8 @@ impl Draft {
     /// Returns the paths that are local to this machine.
     pub fn files_of_this_host(&self) -> impl Iterator<Item = &Path> {
         let side_files = self.side_files.iter().map(|(_, place)| place);
+        // The installer of `--requirements` is uploaded by itself, wherever the other files are.
+        let side_files = side_files.filter(|place| !piped::is_piped(Path::new(&place.path)));
         let places = self.inputs.iter().chain(&self.output).chain(side_files);
         let here = places.filter(|place| !place.everyone);
         here.map(|place| Path::new(&place.path))

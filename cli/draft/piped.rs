@@ -96,7 +96,12 @@ impl Piped {
         Self::from_reader(&mut io::empty())
     }
 
-    fn from_reader(input: &mut impl Read) -> Result<Self, Failure> {
+    /// Copies all that a reader has.
+    ///
+    /// # Errors
+    ///
+    /// If the copy cannot be written.
+    pub fn from_reader(input: &mut impl Read) -> Result<Self, Failure> {
         let directory = std::env::temp_dir();
         let failed = |error: &io::Error| {
             let hint = "piped data is first copied there; TMPDIR sets another directory";

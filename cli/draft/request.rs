@@ -174,7 +174,7 @@ impl Request {
     }
 
     /// Sets a value. `None` and `false` are the same as no value.
-    fn set(&mut self, name: &str, value: impl Serialize) {
+    pub fn set(&mut self, name: &str, value: impl Serialize) {
         let value = json!(value);
         if !value.is_null() && value.as_bool() != Some(false) {
             self.values.insert(name.to_owned(), value.to_string());

@@ -1,86 +1,194 @@
-"""Packs a job's requirements into a program that installs them with pip."""
+"""Packs a job's requirements into a program that installs them with pip.
+
+Workers keep what was installed by the hash of that program. So it has no times, no paths of this
+machine and no line numbers.
+
+The command line has a copy of this file and of all that it imports (`cli/requirements.rs`), and
+calls `main` for its flag `--requirements`.
+"""
 
 from __future__ import annotations
 
+import hashlib
+import html
+import json
 import os
+import pkgutil
 import re
+import subprocess
 import sys
 import zipfile
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Union
 
-from vivat.errors import NotFound, usage
+from vivat import installer, package_versions
+from vivat.errors import VivatError, usage
+from vivat.project_files import is_project
+from vivat.requirement_files import Reader, split_path
+from vivat.requirement_lines import Packages
 
-# The version is in it because workers keep what was installed by the hash of this program.
-_MAIN = """\
-# Python {version}
-import glob, importlib.util, os, subprocess, sys, zipfile
-zipfile.ZipFile(sys.path[0]).extractall()
-os.mkdir("environment")
-if importlib.util.find_spec("pip") is None:
-    import ensurepip
-    bundled = glob.glob(os.path.join(ensurepip.__path__[0], "_bundled", "pip-*.whl"))
-    os.environ["PYTHONPATH"] = os.pathsep.join(bundled)
-# The worker's pip.conf may ask for these, which do not go with --target.
-os.environ.update(PIP_USER="0", PIP_REQUIRE_VIRTUALENV="0")
-flags = "--no-input --no-cache-dir --disable-pip-version-check --target environment".split()
-sys.exit(subprocess.call([sys.executable, "-m", "pip", "install", *flags, "-r", {name!r}]))
-"""
-# Lines that name another list of requirements, a local folder of wheels, or one file.
-_LIST = re.compile(r"(--requirement[= ]|--constraint[= ]|-r|-c)\s*(.+)")
-_LOCAL = re.compile(r"((?:--find-links[= ]|-f)\s*)(.+)()")
-_ARCHIVE = re.compile(r"()([^-@][^@]*?\.(?:whl|tar\.gz|zip))((?:\[.*?\])?(?:\s*;.*|\s+--.*)?)")
-_COMMENT = re.compile(r"(^|\s+)#.*")
+Requirements = Union[str, os.PathLike[str], Iterable[Union[str, os.PathLike[str]]]]
+
+# What will do if the client's version of a package that Vivat adds is not to be had.
+RANGES = {"pyarrow": "pyarrow>=14", "mrjob": "mrjob==0.7.4", "setuptools": "setuptools<81"}
+_LOG_LINES_SHOWN = 20
+_INSTALL_SECONDS_MAX = 2 * 3600
 
 
-def pack(requirements: str | os.PathLike[str] | Iterable[str], archive: Path) -> None:
-    """Writes the program, with the local files that the lines or the file name."""
-    name, files = "requirements.txt", dict[str, bytes]()
-    if not isinstance(requirements, (str, os.PathLike)):
-        files[name] = _rewritten("\n".join(map(os.fspath, requirements)), Path(), files, ())
-    elif (file := _existing(Path(requirements))).name.startswith("pylock."):
-        name = "pylock.toml"
-        files[name] = file.read_bytes()
+def read(requirements: Requirements, base: Path = Path()) -> Packages:
+    """Reads a path, or a list of lines and paths."""
+    with _reading(base) as reader:
+        if isinstance(requirements, (str, os.PathLike)):
+            reader.add_path(os.fspath(requirements), "requirements")
+        else:
+            lines = [
+                line if isinstance(line, str) else os.path.join(".", line) for line in requirements
+            ]
+            reader.add_text("\n".join(lines), "requirements")
+    return reader.packages
+
+
+@contextmanager
+def _reading(base: Path) -> Iterator[Reader]:
+    packages = Packages()
+    try:
+        yield Reader(packages, base)
+    except OSError as error:
+        raise usage(f"cannot read the requirements: {error}") from None
+    if any("--hash" in line for line in packages.lines):
+        # Such a list is complete, and pip takes no lines without hashes beside it.
+        packages.has_dynamic_project = False
+    elif not packages.locked:
+        packages.lines += packages.project_dependencies
     else:
-        files[name] = _list(file, files, ())
-    files["__main__.py"] = _MAIN.format(version=sys.version_info[:2], name=name).encode()
+        locked = {requirement.name for requirement in packages.named()}
+        packages.lines += [
+            line for line in packages.project_dependencies if _name(line) not in locked
+        ]
+    # An index may have another package with the name of a local project.
+    for name in packages.projects.values():
+        packages.remove(name)
+
+
+def names(packages: Packages) -> list[str]:
+    """Returns the names of the packages that the requirements list."""
+    listed = filter(None, map(_name, packages.lines + packages.locked))
+    return list(dict.fromkeys([*packages.projects.values(), *listed]))
+
+
+def _name(line: str) -> str:
+    found = re.match(r"\./local/\d+/([\w.]+)|(\w[\w.-]*)(?![\w.+:-])", line)
+    return installer.normalized(found[1] or found[2]) if found else ""
+
+
+def pack(packages: Packages, needed: Iterable[str], archive: Path) -> None:
+    """Writes the program. It also installs the `needed` packages where they are missing."""
+    files, options = dict(packages.files), list(packages.options)
+    if packages.links:
+        anchors = (f'<a href="{html.escape(link)}"></a>\n' for link in packages.links)
+        files["links.html"] = f"<!DOCTYPE html>\n{''.join(anchors)}".encode()
+        options.append("--find-links ./links.html")
+    files["constraints.txt"] = "\n".join(packages.constraints).encode()
+
+    # Jobs that differ only in what they need share an installation if the user has named that.
+    certain = {found.name for found in packages.named() if not found.marker}
+    choices = {name: _choices(name) for name in needed if name not in certain}
+    plan = {
+        # Each version of Python gets an installation of its own.
+        "python": sys.version_info[:2],
+        "names": names(packages) or list(choices),
+        "options": options,
+        "batches": list(_batches(packages)),
+        "needed": choices,
+        "executables": packages.executables,
+    }
+    files[installer.PLAN] = json.dumps(plan).encode()
+    files["__main__.py"] = pkgutil.get_data("vivat", "installer.py") or b""
     with zipfile.ZipFile(archive, "w") as packed:
         for inner, content in files.items():
             packed.writestr(zipfile.ZipInfo(inner), content)
 
 
-def _list(file: Path, files: dict[str, bytes], above: tuple[Path, ...]) -> bytes:
-    if file.resolve() in above:
-        raise usage(f"{file} includes itself", "remove the line with -r or -c that leads back")
-    data = file.read_bytes()
-    # PowerShell writes `pip freeze > FILE` as UTF-16.
-    text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
-    return _rewritten(text, file.parent, files, (*above, file.resolve()))
+def _choices(name: str) -> list[str]:
+    line, own = RANGES.get(name, name), installer.installed().get(name)
+    if own and not re.search("<|==", line) and installer.has_usable(name, line):
+        return [f"{name}=={own.version}", line]
+    return [line]
 
 
-def _rewritten(text: str, base: Path, files: dict[str, bytes], above: tuple[Path, ...]) -> bytes:
-    """Returns a list with the paths that its files have in the program, and adds those files."""
-    lines = (it for it in text.splitlines() if not it.lstrip().startswith("#"))
-    made = []
-    for line in "\n".join(lines).replace("\\\n", "").splitlines():
-        line = _COMMENT.sub("", line).strip()
-        is_local = "://" not in line
-        if is_local and (found := _LIST.fullmatch(line)):
-            content = _list(_existing(base / found[2].strip("'\"")), files, above)
-            line = f"{found[1].rstrip('= ')} list-{len(files)}.txt"
-            files[f"list-{len(files)}.txt"] = content
-        elif is_local and (found := _LOCAL.fullmatch(line) or _ARCHIVE.fullmatch(line)):
-            path, folder = _existing(base / found[2].strip("'\"")), len(files)
-            for file in sorted(path.iterdir()) if path.is_dir() else [path]:
-                if file.is_file():
-                    files[f"{folder}/{file.name}"] = file.read_bytes()
-            line = f"{found[1]}./{folder}/{'' if path.is_dir() else path.name}{found[3]}"
-        made += [f"{line}\n"] if line else []
-    return "".join(made).encode()
+def _batches(packages: Packages) -> Iterator[dict[str, list[str]]]:
+    """Yields the runs of pip. In one run, all lines have hashes or none has."""
+    of_lock = ["--no-deps"] if packages.lock_needs_index else ["--no-deps", "--no-index"]
+    lines, projects = packages.lines, list(packages.projects)
+    if packages.has_dynamic_project:
+        lines, projects = lines + projects, []
+    for batch, flags in (
+        ([line for line in packages.locked if "--hash" in line], of_lock),
+        ([line for line in packages.locked if "--hash" not in line], of_lock),
+        (projects, ["--no-deps"]),
+        (lines, ["--constraint=constraints.txt"]),
+    ):
+        if batch:
+            yield {"lines": list(dict.fromkeys(batch)), "flags": flags}
 
 
-def _existing(path: Path) -> Path:
-    if not path.exists():
-        hint = "requirements is a list of packages, or the path of a file that lists them"
-        raise NotFound(f"{path} does not exist", code="not-found", hint=hint, exit=3)
-    return path
+def main() -> None:
+    """Answers the request of the command line, in the folder that Python was started with."""
+    folder, request = Path(sys.argv[0]), json.loads(sys.argv[1])
+    try:
+        if "pack" in request:
+            answer = _pack_flags(request["pack"], request["needed"], folder / "installer.zip")
+        else:
+            answer = {"path": str(_install_here(Path(request["install"]).absolute()))}
+    except VivatError as error:
+        answer = {"message": error.message, "hint": error.hint, "exit": error.exit}
+    (folder / "answer.json").write_text(json.dumps(answer))
+
+
+def _pack_flags(values: list[str], needed: list[str], archive: Path) -> dict[str, Any]:
+    with _reading(Path()) as reader:
+        for value in values:
+            path = split_path(value)[0]
+            if path and (os.path.isfile(path) or is_project(Path(path))):
+                reader.add_path(value, "--requirements")
+            else:
+                reader.add_line(value.strip(), "--requirements")
+    if "mrjob" in needed and sys.version_info >= (3, 12):
+        # mrjob imports distutils, which only setuptools still has.
+        needed = [*needed, "setuptools"]
+    pack(reader.packages, needed, archive)
+
+    pins: dict[str, list[str]] = {}
+    for requirement in reader.packages.named():
+        if pin := re.fullmatch(r"===?\s*([^*,]+)", requirement.versions):
+            pins.setdefault(requirement.name, []).append(pin[1])
+    differences = package_versions.pinned_differences(pins)
+    remark = f"warning: {package_versions.remark(differences)}" if differences else None
+    return {"path": str(archive), "remark": remark}
+
+
+def _install_here(archive: Path) -> Path:
+    """Installs beside the environments of jobs without a cluster, which delete unused ones."""
+    cache = os.environ.get("XDG_CACHE_HOME", "")
+    digest = hashlib.sha256(os.fsencode(sys.executable) + archive.read_bytes()).hexdigest()
+    place = Path(cache) if os.path.isabs(cache) else Path.home() / ".cache"
+    place /= f"vivat/environments/client-{digest}"
+    place.mkdir(parents=True, exist_ok=True)
+    (place / "lock").touch()
+    if (place / installer.FOLDER).exists():
+        return place / installer.FOLDER
+
+    with TemporaryDirectory(dir=place) as scratch:
+        words = [sys.executable, str(archive)]
+        ran = subprocess.run(words, cwd=scratch, capture_output=True, timeout=_INSTALL_SECONDS_MAX)
+        if ran.returncode:
+            log = ran.stderr.decode(errors="replace").splitlines()
+            tail = [line for line in log[-_LOG_LINES_SHOWN:-1] if not line.startswith("reporter:")]
+            raise VivatError("\n".join(log[-1:] + tail), hint="correct the requirements")
+        # Another command may have been faster.
+        with suppress(OSError):
+            Path(scratch, installer.FOLDER).rename(place / installer.FOLDER)
+    return place / installer.FOLDER

@@ -20,26 +20,26 @@ use crate::args::job::ProgramArgs;
 use crate::args::mrjob::MrjobArgs;
 use crate::draft::{Draft, paths};
 use crate::process::temporary::TemporaryDir;
+use crate::requirements::{self, Requirements};
 use printing::Printing;
+
+/// How Python says that a package is missing or too old.
+const IMPORT_ERRORS: [&str; 2] = ["No module named", "ImportError"];
 
 /// Runs the command.
 pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let here = paths::current_dir()?;
     let scratch = TemporaryDir::for_job(app.cluster.is_some(), "vivat-mrjob-")?;
     let near = is_near(app).await?;
+    let python = args.python.as_deref().unwrap_or(requirements::PYTHON);
+    let packages = Requirements::read(&args.requirements, python, &["mrjob"])?;
     let question = Question {
         python: args.python.clone(),
         script: args.script.clone(),
         arguments: [args.known.words(), args.arguments.clone()].concat(),
         near,
+        packages: None,
     };
-    let directory = scratch.path().to_owned();
-    let asked =
-        tokio::task::spawn_blocking(move || vivat_mrjob::describe::ask(&question, &directory));
-    let asked = asked
-        .await
-        .map_err(|_| Failure::failed("the script could not be asked for its steps"))?;
-    let description = match asked? {
+    let description = match describe(app, question, packages.as_ref(), scratch.path()).await? {
         Described::Job {
             description,
             errors,
@@ -51,6 +51,9 @@ pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> R
         }
         Described::Help(text) => return app.data(&text),
     };
+    if packages.is_some() {
+        requirements::add_setup(&mut args.job.params, &description.python)?;
+    }
     let parameters: Vec<_> = args
         .job
         .params
@@ -64,7 +67,7 @@ pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> R
     };
     let text = JobText::new(&description, &typed, &parameters, near)?;
     text.warnings.iter().for_each(|warning| app.note(warning));
-    let draft = draft(app, &text, &args, given, scratch.path(), &here).await?;
+    let draft = draft(app, &text, &args, given, scratch.path(), packages).await?;
     let steps = draft.steps.len();
     let told = |job: &JobView| told(app, job, steps);
     let printing = Printing::new(description.cat_output, draft.output.as_ref());
@@ -79,13 +82,42 @@ pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> R
     result
 }
 
+/// Asks the script for its steps. That imports it, so this machine may need its packages, too.
+async fn describe(
+    app: &App,
+    mut question: Question,
+    packages: Option<&Requirements>,
+    scratch: &Path,
+) -> Result<Described, Failure> {
+    let answer = ask(question.clone(), scratch).await;
+    let (Err(failure), Some(packages)) = (&answer, packages) else {
+        return answer;
+    };
+    if !IMPORT_ERRORS
+        .iter()
+        .any(|text| failure.message.contains(text))
+    {
+        return answer;
+    }
+    app.note("the script imports what this Python lacks: its requirements go into your cache, too");
+    question.packages = Some(packages.install_here()?);
+    ask(question, scratch).await
+}
+
+async fn ask(question: Question, scratch: &Path) -> Result<Described, Failure> {
+    let directory = scratch.to_owned();
+    tokio::task::spawn_blocking(move || vivat_mrjob::describe::ask(&question, &directory))
+        .await
+        .map_err(|_| Failure::failed("the script could not be asked for its steps"))?
+}
+
 async fn draft(
     app: &App,
     text: &JobText,
     args: &MrjobArgs,
     given: &FlagSources<'_>,
     scratch: &Path,
-    here: &Path,
+    packages: Option<Requirements>,
 ) -> Result<Draft, Failure> {
     let path = scratch.join("job.toml");
     std::fs::write(&path, &text.toml).map_err(|error| Failure::file("write", &path, &error))?;
@@ -95,7 +127,10 @@ async fn draft(
         inputs: Vec::new(),
         more_inputs: Vec::new(),
     };
-    let mut draft = Draft::sized(app, what, &args.job, given, here).await?;
+    let mut draft = Draft::sized(app, what, &args.job, given, &paths::current_dir()?).await?;
+    if let Some(packages) = packages {
+        packages.attach(app, &mut draft)?;
+    }
     draft.request.ignore_directory(scratch);
     // The script's own number of reducers overrides the flag, because the result may depend on it.
     // The flag is for steps that set none.

@@ -16,6 +16,7 @@ use crate::args::job::{PlanArgs, ProgramArgs};
 use crate::args::settings::Param;
 use crate::draft::secrets::SecretSource;
 use crate::draft::{Draft, paths};
+use crate::requirements::{self, Requirements};
 
 /// Runs the command.
 pub async fn each(app: &App, args: EachArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
@@ -46,19 +47,28 @@ pub fn draft(app: &App, mut args: EachArgs, given: &FlagSources<'_>) -> Result<D
         ));
     }
     add_parameters(&mut args.job.params, &args.command, args.stdout);
+    let python = requirements::interpreter(&args.command);
+    let packages = Requirements::read(&args.requirements, python, &[])?;
+    if packages.is_some() {
+        requirements::add_setup(&mut args.job.params, &[python.to_owned()])?;
+    }
     let what = ProgramArgs {
         program: EACH_PROGRAM.to_owned(),
         wasm: None,
         inputs: args.inputs,
         more_inputs: Vec::new(),
     };
-    Draft::new(
+    let mut draft = Draft::new(
         what,
         &args.job,
         given,
         &paths::current_dir()?,
         SecretSource::new(app),
-    )
+    )?;
+    if let Some(packages) = packages {
+        packages.attach(app, &mut draft)?;
+    }
+    Ok(draft)
 }
 
 /// Lets `job plan` take a line of `each`. For other programs, what follows `--` is input.

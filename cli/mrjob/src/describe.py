@@ -1,12 +1,12 @@
 """Asks an mrjob script what it would run, and writes the answer as JSON.
 
-Run as `python describe.py DIRECTORY PYTHON SCRIPT [ARGUMENT...]` by the Python
+Run as `python describe.py DIRECTORY PYTHON PACKAGES SCRIPT [ARGUMENT...]` by the Python
 that has mrjob. The script runs as if it was typed in a shell, up to the point where it
 would start its job. There, a runner of ours takes over. It runs nothing, and writes a
 description of the job to DIRECTORY/job.json. DIRECTORY also has `vivat_task.py`, for steps
 whose commands need some preparation before they start, and `vivat_script.py`, which runs the
 script in tasks. PYTHON is the interpreter for tasks. If it is empty, they use the one
-that runs this file.
+that runs this file. PACKAGES is a folder with the requirements of the script, or empty.
 
 This relies on parts of mrjob 0.7.4: on `MRJob.run_job` as the point where a job starts,
 and on `MRJobBinRunner` for the commands of a step, the names of the files that go with
@@ -25,8 +25,11 @@ DESCRIBED = "job.json"
 
 
 def main():
-    directory, python, script = sys.argv[1:4]
-    sys.argv = [script] + sys.argv[4:]
+    directory, python, packages, script = sys.argv[1:5]
+    sys.argv = [script] + sys.argv[5:]
+    if packages:
+        sys.path.insert(1, packages)
+        site.addsitedir(packages)
     environment = without_setuptools() if not python else {}
     # PYTHONSAFEPATH would hide the helper beside this file.
     sys.path.insert(0, directory)
@@ -34,6 +37,9 @@ def main():
     sys.path.pop(0)
     sys.path[0] = os.path.dirname(os.path.abspath(script))
     report = os.path.join(directory, DESCRIBED)
+    if os.path.exists(report):
+        # The script was asked before, without the packages.
+        os.remove(report)
     try:
         import_mrjob(is_configured=True)
         import mrjob
@@ -209,6 +215,7 @@ def define_runner(directory, python):
             files.update((file, path) for file, _, path in self.archives())
             return {
                 "steps": steps,
+                "python": self._task_python_bin(),
                 "files": {name: absolute(path) for name, path in files.items()},
                 "environment": {
                     key: str(value) for key, value in self._cmdenv().items()},

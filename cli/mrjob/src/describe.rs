@@ -21,7 +21,7 @@ const INSTALL: &str = "pip install mrjob==0.7.4 'setuptools<81', with Python 3.1
     name a Python that has it: --python PATH or VIVAT_PYTHON";
 
 /// A script, and how to ask it for its steps.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Question {
     /// The Python that the user named, if any.
     pub python: Option<String>,
@@ -31,6 +31,8 @@ pub struct Question {
     pub arguments: Vec<String>,
     /// Whether tasks run on this machine.
     pub near: bool,
+    /// A folder of packages that come before those of this Python.
+    pub packages: Option<PathBuf>,
 }
 
 /// What the script answered.
@@ -55,6 +57,8 @@ pub struct Description {
     pub steps: Vec<Step>,
     /// Files that the job needs: the name in the working directory, and the path.
     pub files: BTreeMap<String, String>,
+    /// The command that starts Python in tasks.
+    pub python: Vec<String>,
     /// Variables of its tasks.
     pub environment: BTreeMap<String, String>,
     /// Inputs among the script's own arguments.
@@ -155,6 +159,7 @@ pub fn ask(question: &Question, directory: &Path) -> Result<Described, Failure> 
         .arg(helper)
         .arg(directory)
         .arg(of_tasks(question))
+        .arg(question.packages.clone().unwrap_or_default())
         .arg(script)
         .args(&question.arguments)
         .stdin(Stdio::null())

@@ -40,6 +40,9 @@ pub fn counters(all: &Counters) -> Option<String> {
 /// task is Python, then the task's input, then the step and its error.
 pub fn failure(job: &JobView, failure: &JobFailure, steps: usize) -> Failure {
     let plain = Failure::job(job);
+    if vivat_view::installation::error(&failure.cause).is_some() {
+        return plain;
+    }
     let output = last_words(&failure.output_tail);
     let Some(attempt) = failure.attempt.filter(|_| !output.is_empty()) else {
         return plain;

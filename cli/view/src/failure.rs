@@ -227,6 +227,9 @@ pub fn cause_code(cause: &FailureCause) -> (&'static str, u8) {
         FailureCause::PlanTooLarge { .. } => ("plan-too-large", exit::FAILED),
         FailureCause::ProgramNotFound { .. } => ("program-not-found", exit::NOT_FOUND),
         FailureCause::CommandNotFound { .. } => ("command-not-found", exit::NOT_FOUND),
+        FailureCause::Refused { .. } if crate::installation::error(cause).is_some() => {
+            ("installation-failed", exit::FAILED)
+        }
         FailureCause::Refused { .. } => ("refused", exit::NOT_ALLOWED),
         FailureCause::InvalidParameter { .. } => ("invalid-parameter", exit::USAGE),
         FailureCause::OutputConflict(_) if cause.is_all_inputs_failed() => {
@@ -250,12 +253,24 @@ pub fn cause_code(cause: &FailureCause) -> (&'static str, u8) {
 
 /// Returns one line that says how a job has failed.
 pub fn describe(job: &JobView, failure: &JobFailure) -> String {
+    if let Some(error) = crate::installation::error(&failure.cause) {
+        let place = failure.worker.map(|worker| format!(" on {worker}"));
+        return format!(
+            "{} failed{}: {}",
+            job.job_id,
+            place.unwrap_or_default(),
+            shown(error)
+        );
+    }
     let program = job.programs.get(usize::from(job.step));
     failure.describe_for(job.job_id, program.map(String::as_str))
 }
 
 /// Returns what to do about a cause. If a file does not exist, suggests one with a similar name.
 pub fn hint_of(cause: &FailureCause) -> String {
+    if crate::installation::error(cause).is_some() {
+        return crate::installation::HINT.to_owned();
+    }
     if let FailureCause::InputNotFound { path } = cause
         && let Some(close) = suggest::closest_file(path)
     {

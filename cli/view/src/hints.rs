@@ -55,6 +55,9 @@ pub fn hint(job: &JobView, failure: &JobFailure) -> String {
     {
         return crate::commands::foreign_placeholder(placeholder).text;
     }
+    if crate::installation::error(&failure.cause).is_some() {
+        return hint_of(&failure.cause);
+    }
     let of_sandbox = hint_of_sandbox(job, &failure.output_tail);
     if let Some(hint) = of_sandbox.or_else(|| hint_of_each(job, &failure.cause)) {
         return hint.to_owned();

@@ -18,6 +18,7 @@ pub mod failure;
 pub mod format;
 pub mod health;
 pub mod hints;
+pub mod installation;
 pub mod job;
 pub mod job_text;
 pub mod logs;

@@ -41,6 +41,12 @@ const CUDA_DEVICE_ORDER: &str = "CUDA_DEVICE_ORDER";
 /// Directories where Python looks for more modules.
 pub(super) const MODULES: &str = "PYTHONPATH";
 
+/// The folder that `setup` fills, and where the other commands find it.
+pub const ENVIRONMENT_FOLDER: &str = "environment";
+
+/// A variable of the job. It says that pip has filled that folder.
+pub const HAS_PACKAGES: &str = "VIVAT_HAS_PACKAGES";
+
 /// The names of a table's columns, as a JSON list. Mappers read the records without the header.
 const COLUMNS: &str = "VIVAT_COLUMNS";
 
@@ -277,12 +283,33 @@ fn declared(settings: &Settings, directory: &WorkDir, mut all: Environment) -> E
     for (name, value) in &settings.environment {
         set(&mut all, name, value);
     }
+    if all.remove(HAS_PACKAGES).is_some() {
+        activate_packages(&mut all, &directory.bytes());
+    }
     for (old, new) in OLD_NAMES {
         if let Some(value) = all.get(new).cloned() {
             all.entry(old.to_owned()).or_insert(value);
         }
     }
     all
+}
+
+/// Lets a command find the programs and modules of its packages, also after it changes directory.
+fn activate_packages(all: &mut Environment, directory: &[u8]) {
+    if let Some(path) = all.get_mut("PATH") {
+        let programs = format!("/{ENVIRONMENT_FOLDER}/bin:");
+        *path = [directory, programs.as_bytes(), path.as_slice()].concat();
+    }
+    if let Some(modules) = all.get_mut(MODULES) {
+        let folders = modules.split(|byte| *byte == b':').map(|folder| {
+            if folder.starts_with(b"/") {
+                folder.to_vec()
+            } else {
+                [directory, folder].join(&b'/')
+            }
+        });
+        *modules = Vec::from_iter(folders).join(&b':');
+    }
 }
 
 /// Returns a variable's name, and its old name if it has one.

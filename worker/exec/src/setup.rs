@@ -15,12 +15,10 @@ use vivat_mapreduce::{Attempt, CounterSet, ProgramError, SideFiles};
 use vivat_shared::health::Wait;
 
 use super::child::{Child, Start};
+use super::environment::ENVIRONMENT_FOLDER as FOLDER;
 use super::pip::PipSettings;
 use super::settings::{Role, Settings};
 use super::workdir::WorkDir;
-
-/// What the command fills, and where the other commands find it.
-pub(super) const FOLDER: &str = "environment";
 
 const SILENCE_MAX: Duration = Duration::from_secs(30 * 60);
 /// How long an attempt waits while another builds the same environment.
@@ -155,8 +153,14 @@ fn lock(place: &Path, attempt: Attempt<'_>) -> io::Result<File> {
     file.set_modified(SystemTime::now())?;
     while !attempt.stop.is_stopped() && began.elapsed() < WAIT_MAX {
         match file.try_lock() {
-            Ok(()) => return Ok(file),
+            Ok(()) => {
+                attempt.host.status("");
+                return Ok(file);
+            }
             Err(TryLockError::WouldBlock) => {
+                attempt
+                    .host
+                    .status("waiting for another task's installation");
                 let _waiting = activity::wait(Wait::Command);
                 std::thread::sleep(LOCK_INTERVAL);
             }
