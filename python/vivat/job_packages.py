@@ -8,7 +8,7 @@ from pathlib import Path
 from vivat import installer, requirements, sinks
 from vivat.batches import Batching
 from vivat.groups import GroupMapping
-from vivat.plan import Flattening, Operation, Plan
+from vivat.plan import Branching, Flattening, Operation, Plan
 from vivat.secret_values import check_contents
 from vivat.uniting import BlobReader
 
@@ -58,6 +58,9 @@ def _needed_by(operations: Iterable[Operation]) -> Iterator[str]:
             yield from _OF_FORMAT["pandas"]
         elif isinstance(operation, Batching):
             yield from _OF_FORMAT.get(operation._format or "", ())
+        elif isinstance(operation, Branching):
+            for side in operation.plans.values():
+                yield from needed(side)
         elif isinstance(operation, Flattening):
             reader = operation.function
             if isinstance(reader, BlobReader) and reader.suffix == ".parquet":
