@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import ExitStack
-from itertools import chain
+from collections.abc import Container, Iterable, Iterator, Sequence
+from contextlib import ExitStack, suppress
+from itertools import chain, groupby
+from operator import attrgetter
 from tempfile import TemporaryFile
-from typing import IO, Any
+from typing import IO, Any, Callable
 
 import pyarrow
+from pyarrow import types
 
+from vivat import columns
+from vivat.arrow_types import contains, deserialized, is_extension, is_list, needs_of, united
 from vivat.frames import has_labels
 from vivat.heartbeat import counted
 from vivat.schemas import note_schema
@@ -18,14 +22,8 @@ from vivat.texts import is_null_type, names_of, plain, plain_rows
 _GROUP_BYTES = 32 << 20
 _PIECE_BYTES = 1 << 20
 _SAMPLE_ROWS = 20_000
-_ADVICE = 'give each column one type and its dicts the same keys, or use format="jsonl"'
-_VERSION_MIN = 14
-
-if int(pyarrow.__version__.partition(".")[0]) < _VERSION_MIN:
-    raise ImportError(
-        f"tables need pyarrow {_VERSION_MIN} or later, and this is {pyarrow.__version__}: upgrade "
-        f'it, or add requirements=["pyarrow>={_VERSION_MIN}"] for the workers'
-    )
+# Each small batch costs memory beyond that of its values.
+_BATCHES_MAX = 4096
 
 
 def read(source: IO[bytes]) -> Iterator[pyarrow.RecordBatch]:
@@ -48,20 +46,16 @@ def resized(
             rows += held[-1].num_rows
             batch = batch.slice(held[-1].num_rows)
             if rows >= (size or 0):
-                yield from _joined(held).combine_chunks().to_batches()
+                yield from joined(held).combine_chunks().to_batches()
                 held, rows = [], 0
     if held:
-        yield from _joined(held).combine_chunks().to_batches()
+        yield from joined(held).combine_chunks().to_batches()
 
 
 def converted(batch: pyarrow.RecordBatch, format: str) -> Any:
     """Returns a batch as a function wants it. Integers beside nulls do not become floats."""
     if format == "pandas":
-        frame = batch.to_pandas(integer_object_nulls=True)
-        for number, column in enumerate(batch.columns):
-            if column.type.num_fields and _has_null_integers(column):
-                frame.isetitem(number, _objects(column))
-        return frame
+        return _in_pandas(batch)
     if format == "numpy":
         return dict(zip(batch.schema.names, map(_in_numpy, batch.columns)))
     return batch
@@ -70,41 +64,74 @@ def converted(batch: pyarrow.RecordBatch, format: str) -> Any:
 def with_floats(table: Any) -> Any:
     """Returns a table or batch with floats in its columns of decimals."""
     # Arrow's direct cast does not always give the nearest float.
-    columns = [
-        column.cast("string").cast("float64") if pyarrow.types.is_decimal(column.type) else column
+    arrays = [
+        column.cast("string").cast("float64") if types.is_decimal(column.type) else column
         for column in table.columns
     ]
-    return type(table).from_arrays(columns, table.schema.names)
+    return type(table).from_arrays(arrays, table.schema.names)
 
 
 def _in_numpy(column: pyarrow.Array) -> Any:
-    if pyarrow.types.is_dictionary(column.type):
+    if types.is_dictionary(column.type):
         return _in_numpy(column.dictionary_decode())
-    if pyarrow.types.is_fixed_size_list(column.type) and not column.null_count:
+    if types.is_fixed_size_list(column.type) and not column.null_count:
         items = _in_numpy(column.flatten())
         return items.reshape(len(column), column.type.list_size, *items.shape[1:])
-    if _has_null_integers(column):
-        return _objects(column)
+    if _has_nulls(column, types.is_integer):
+        return objects(column)
     return column.to_numpy(zero_copy_only=False, writable=True)
 
 
-def _has_null_integers(column: pyarrow.Array) -> bool:
-    """Returns true if Arrow would convert integers to floats, at any depth."""
-    if pyarrow.types.is_struct(column.type):
-        return any(map(_has_null_integers, column.flatten()))
+def _in_pandas(batch: pyarrow.RecordBatch) -> Any:
+    arrays, replaced = batch.columns, {}
+    for number, column in enumerate(arrays):
+        if column.type.num_fields and needs_objects(column):
+            arrays[number], replaced[number] = pyarrow.nulls(len(column)), objects(column)
+    frame = _with_columns(batch, arrays).to_pandas(integer_object_nulls=True)
+    for number, values in replaced.items():
+        frame.isetitem(number, values)
+    return frame
+
+
+def needs_objects(column: pyarrow.Array) -> bool:
+    """Returns true for a nested column or an extension that Arrow would change for pandas."""
+    if not column.type.num_fields:
+        return is_extension(column.type)
+    if contains(column.type, _is_lost_in_pandas) or _has_nulls(column, types.is_integer):
+        return True
+    return contains(column.type, types.is_map) and _has_nulls(column, types.is_floating)
+
+
+def _is_lost_in_pandas(type: pyarrow.DataType) -> bool:
+    """Returns true if Arrow refuses a type's members, drops their zones, or makes them numbers."""
+    if is_list(type):
+        has_zone = bool(getattr(type.value_type, "tz", None))
+        return has_zone or contains(type, types.is_fixed_size_binary)
+    if types.is_struct(type):
+        return contains(type, lambda member: getattr(member, "unit", "") == "ns")
+    if types.is_map(type):
+        return contains(type, types.is_temporal) or contains(type, types.is_fixed_size_binary)
+    return is_extension(type)
+
+
+def _has_nulls(column: pyarrow.Array, is_wanted: Callable[[pyarrow.DataType], bool]) -> bool:
+    """Returns true if values of some kind have a null, at any depth. NumPy would get NaN for it."""
+    if types.is_struct(column.type):
+        return any(_has_nulls(member, is_wanted) for member in column.flatten())
     if hasattr(column, "values"):
-        return _has_null_integers(column.values)
-    return bool(pyarrow.types.is_integer(column.type) and column.null_count)
+        return _has_nulls(column.values, is_wanted)
+    return bool(is_wanted(column.type) and column.null_count)
 
 
-def _objects(column: pyarrow.Array) -> Any:
+def objects(column: pyarrow.Array) -> Any:
+    """Returns a NumPy array of a column's Python values."""
     import numpy
 
     # `numpy.array` would make a matrix of lists that have one length.
-    objects: Any = numpy.empty(len(column), object)
+    values: Any = numpy.empty(len(column), object)
     for number, value in enumerate(column.to_pylist()):
-        objects[number] = value
-    return objects
+        values[number] = value
+    return values
 
 
 def batches_of(made: Any) -> list[pyarrow.RecordBatch]:
@@ -112,7 +139,7 @@ def batches_of(made: Any) -> list[pyarrow.RecordBatch]:
     if isinstance(made, pyarrow.RecordBatch):
         return [made]
     if isinstance(made, list):
-        return [from_records(made, None)] if made else []
+        return [from_rows(list(plain_rows(made, None)))] if made else []
     return list(table_of(made).to_batches())
 
 
@@ -121,11 +148,41 @@ def table_of(made: Any) -> pyarrow.Table:
     if isinstance(made, dict):
         made = _columns(made)
     elif hasattr(made, "iloc"):
-        made = made.reset_index() if has_labels(made) else made
-        made = pyarrow.Table.from_pandas(made, preserve_index=False).replace_schema_metadata()
+        return _from_pandas(made.reset_index() if has_labels(made) else made)
     elif hasattr(made, "to_arrow"):
         made = made.to_arrow()
     return pyarrow.table(made)
+
+
+def _from_pandas(frame: Any) -> pyarrow.Table:
+    names = frame.columns.tolist()
+    if set(map(type, names)) != {str} or len(set(names)) < len(names):
+        return pyarrow.Table.from_pandas(frame, preserve_index=False).replace_schema_metadata()
+    known = columns.carried_types(names)
+    arrays = [_from_series(name, series, known[name]) for name, series in frame.items()]
+    return pyarrow.Table.from_arrays(arrays, names)
+
+
+def _from_series(name: str, series: Any, known: Sequence[pyarrow.DataType]) -> Any:
+    """Converts a column of a data frame. Objects have no type, so a carried one may apply."""
+    if series.dtype != object:
+        # Arrow takes long to find the values of a series. Those of a time have no zone.
+        has_zone = hasattr(series.dtype, "tz")
+        is_plain = series.dtype.kind in "biufM" and not has_zone
+        return pyarrow.array(series.values if is_plain else series, from_pandas=True)
+    if any(contains(type, _is_lost_in_pandas) or contains(type, types.is_map) for type in known):
+        with suppress(*columns.REFUSALS):
+            return columns.from_values(name, _values_of(series), known)
+    try:
+        array = pyarrow.array(series)
+    except columns.REFUSALS:
+        return columns.from_values(name, _values_of(series), known)
+    kept = columns.restored(array, known)
+    return array if kept is None else kept
+
+
+def _values_of(series: Any) -> list[Any]:
+    return [None if is_null else plain(value) for value, is_null in zip(series, series.isna())]
 
 
 def stored(table: pyarrow.Table) -> bytes:
@@ -139,8 +196,13 @@ def stored(table: pyarrow.Table) -> bytes:
 
 def _columns(made: dict[str, Any]) -> dict[str, Any]:
     """Returns the columns of a dict. A single value holds for every row, as in pandas."""
-    columns = {name: _column(name, it) for name, it in made.items() if not _is_single(it)}
-    lengths = {name: len(column) for name, column in columns.items()}
+    known = columns.carried_types(made)
+    arrays = {
+        name: _column(name, values, known[name])
+        for name, values in made.items()
+        if not _is_single(values)
+    }
+    lengths = {name: len(array) for name, array in arrays.items()}
     if made and len(set(lengths.values())) != 1:
         found = f"have the lengths {lengths}" if lengths else "are single values"
         raise ValueError(
@@ -149,7 +211,7 @@ def _columns(made: dict[str, Any]) -> dict[str, Any]:
         )
     rows = max(lengths.values(), default=0)
     return {
-        name: columns[name] if name in columns else _repeated(name, value, rows)
+        name: arrays[name] if name in arrays else _repeated(name, value, rows)
         for name, value in made.items()
     }
 
@@ -160,13 +222,14 @@ def _is_single(value: Any) -> bool:
 
 
 def _repeated(name: str, value: Any, rows: int) -> pyarrow.Array:
-    if not isinstance(value, pyarrow.Scalar):
-        is_numpy = hasattr(value, "dtype")
-        value = (pyarrow.array(value.reshape(1)) if is_numpy else _exact(name, [value], None))[0]
+    if hasattr(value, "dtype"):
+        value = pyarrow.array(value.reshape(1))[0]
+    elif not isinstance(value, pyarrow.Scalar):
+        value = columns.from_values(name, [value], ())[0]
     return pyarrow.repeat(value, rows)
 
 
-def _column(name: str, values: Any) -> Any:
+def _column(name: str, values: Any, known: Sequence[pyarrow.DataType]) -> Any:
     if isinstance(values, (set, frozenset)):
         raise TypeError(f"the column {name!r} is a set, which has no order: make it a list")
     values = values if hasattr(values, "__len__") else list(values)
@@ -175,8 +238,22 @@ def _column(name: str, values: Any) -> Any:
         # Arrow would add keys to dicts, cut times to dates, and turn texts into bytes.
         is_mixed = len(kinds) > 1 and not kinds <= {int, float}
         if dict in kinds or is_mixed or any(map(is_null_type, kinds)):
-            return _exact(name, plain(values), None)
-    return _array(values)
+            return columns.from_values(name, plain(values), known)
+    elif getattr(values, "dtype", None) != "object" or values.ndim != 1:
+        return _array(values)
+    if hasattr(values, "iloc"):
+        return _from_series(name, values, known)
+    return _from_objects(name, values, known)
+
+
+def _from_objects(name: str, values: Any, known: Sequence[pyarrow.DataType]) -> pyarrow.Array:
+    if known and not any(hasattr(value, "dtype") for value in values):
+        with suppress(*columns.REFUSALS):
+            return columns.from_values(name, plain(list(values)), known)
+    try:
+        return pyarrow.array(values)
+    except columns.REFUSALS:
+        return columns.from_values(name, plain(list(values)), known)
 
 
 def _array(values: Any) -> Any:
@@ -187,44 +264,46 @@ def _array(values: Any) -> Any:
     return pyarrow.FixedSizeListArray.from_arrays(items, values.shape[1])
 
 
-def from_records(records: Sequence[Any], columns: Sequence[str] | None) -> pyarrow.RecordBatch:
-    """Returns records as a batch from which they can be read back equal."""
-    return from_rows(list(plain_rows(records, columns)))
-
-
 def from_rows(rows: Sequence[dict[str, Any]]) -> pyarrow.RecordBatch:
     """Returns plain rows as a batch. A key that a row lacks is null."""
     names = names_of(rows)
     if not names:
         # This keeps the number of rows, for the columns of other batches.
         return pyarrow.RecordBatch.from_struct_array(pyarrow.array(rows, pyarrow.struct([])))
-    arrays = [_exact(name, [row.get(name) for row in rows], None) for name in names]
+    arrays = [
+        columns.from_values(name, [row.get(name) for row in rows], known)
+        for name, known in columns.carried_types(names).items()
+    ]
     return pyarrow.RecordBatch.from_arrays(arrays, names)
 
 
-def _exact(name: str, values: list[Any], type: pyarrow.DataType | None) -> pyarrow.Array:
-    try:
-        array = pyarrow.array(values, type)
-    except (pyarrow.ArrowException, OverflowError, TypeError, UnicodeError) as error:
-        raise ValueError(f"column {name!r} cannot be stored ({error}): {_ADVICE}") from None
-    stored = array.to_pylist()
-    for given, found in zip(values, stored) if stored != values else ():
-        if not _is_same(given, found):
-            raise ValueError(f"in {name!r}, {given!r:.80} would become {found!r:.80}: {_ADVICE}")
-    return array
+def as_records(batch: pyarrow.RecordBatch) -> pyarrow.RecordBatch:
+    """Returns a batch with the types that its Python values have, like int64 for int8."""
+    return _with_columns(batch, list(map(columns.as_records, batch.columns)))
 
 
-def _is_same(given: Any, found: Any) -> bool:
-    if isinstance(given, dict) and isinstance(found, dict):
-        return given.keys() == found.keys() and all(_is_same(given[it], found[it]) for it in given)
-    if isinstance(given, list) and isinstance(found, list):
-        return len(given) == len(found) and all(map(_is_same, given, found))
-    # NaN differs from itself.
-    return bool(given == found or (given != given and found != found))
+def changed_types(own: pyarrow.Schema, given: pyarrow.Schema, format: str) -> dict[str, Any]:
+    """Returns the types in which untouched columns come back from a function, if not their own."""
+    returned = given.types
+    if format == "pandas":
+        returned = [pyarrow.large_string() if type == "string" else type for type in returned]
+    return {field.name: type for field, type in zip(own, returned) if type != field.type}
 
 
-def _common(schemas: Sequence[pyarrow.Schema]) -> pyarrow.Schema:
-    return schemas[0] if all(schema == schemas[0] for schema in schemas) else united(schemas)
+def restored(batch: pyarrow.RecordBatch, names: Container[str]) -> pyarrow.RecordBatch:
+    """Gives the columns with these names their carried types, if a function has kept them."""
+    known = columns.carried_types(batch.schema.names)
+    arrays = batch.columns
+    for number, name in enumerate(batch.schema.names):
+        if name in names and (kept := columns.restored(arrays[number], known[name])) is not None:
+            arrays[number] = kept
+    return _with_columns(batch, arrays)
+
+
+def _with_columns(batch: pyarrow.RecordBatch, arrays: list[pyarrow.Array]) -> pyarrow.RecordBatch:
+    if [array.type for array in arrays] == batch.schema.types:
+        return batch
+    return pyarrow.RecordBatch.from_arrays(arrays, batch.schema.names)
 
 
 def _widened(batch: pyarrow.RecordBatch, schema: pyarrow.Schema) -> pyarrow.RecordBatch:
@@ -236,19 +315,9 @@ def _widened(batch: pyarrow.RecordBatch, schema: pyarrow.Schema) -> pyarrow.Reco
             return pyarrow.nulls(batch.num_rows, field.type)
         found = batch.column(field.name)
         is_same = found.type == field.type
-        return found if is_same else _exact(field.name, found.to_pylist(), field.type)
+        return found if is_same else columns.exact(field.name, found.to_pylist(), field.type)
 
     return pyarrow.RecordBatch.from_arrays(list(map(column, schema)), schema=schema)
-
-
-def united(found: Sequence[pyarrow.Schema]) -> pyarrow.Schema:
-    """Returns the schema that holds the rows of several files or batches."""
-    try:
-        schema = pyarrow.unify_schemas(found, promote_options="permissive")
-    except pyarrow.ArrowException as error:
-        raise ValueError(f"{error}: {_ADVICE}") from None
-    partial = {name for it in found for name in schema.names if name not in it.names}
-    return pyarrow.schema(it.with_nullable(it.nullable or it.name in partial) for it in schema)
 
 
 def converted_file(data: bytes, schema: pyarrow.Schema) -> Iterator[bytes]:
@@ -260,9 +329,23 @@ def converted_file(data: bytes, schema: pyarrow.Schema) -> Iterator[bytes]:
     return parquet_file(chain([nothing], (_widened(it, schema) for it in counted(batches))))
 
 
-def _joined(batches: Sequence[pyarrow.RecordBatch]) -> pyarrow.Table:
-    schema = _common([batch.schema for batch in batches])
+def joined(batches: Sequence[pyarrow.RecordBatch]) -> pyarrow.Table:
+    """Returns batches as one table, whose types hold the values of all."""
+    schema = united([batch.schema for batch in batches], map(needs_of, batches))
     return pyarrow.Table.from_batches([_widened(batch, schema) for batch in batches])
+
+
+def copied(batch: pyarrow.RecordBatch) -> pyarrow.RecordBatch:
+    """Returns a batch with memory of its own."""
+    arrays = [pyarrow.concat_arrays([column]) for column in batch.columns]
+    return pyarrow.RecordBatch.from_arrays(arrays, schema=batch.schema) if arrays else batch
+
+
+def coalesced(batches: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.RecordBatch]:
+    """Yields fewer and larger batches, of which none is empty. All rows keep their types."""
+    for _, run in groupby(filter(len, batches), attrgetter("schema")):
+        for table in _row_groups(run):
+            yield from table.combine_chunks().to_batches()
 
 
 def _row_groups(batches: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.Table]:
@@ -270,11 +353,11 @@ def _row_groups(batches: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.Tabl
     for batch in batches:
         held.append(batch)
         size += batch.nbytes
-        if size >= _GROUP_BYTES:
-            yield _joined(held)
+        if size >= _GROUP_BYTES or len(held) >= _BATCHES_MAX:
+            yield joined(held)
             held, size = [], 0
     if held:
-        yield _joined(held)
+        yield joined(held)
 
 
 def _repeating(group: pyarrow.Table) -> bool | list[str]:
@@ -283,7 +366,6 @@ def _repeating(group: pyarrow.Table) -> bool | list[str]:
         return True
 
     def is_distinct(column: pyarrow.ChunkedArray) -> bool:
-        types = pyarrow.types
         kinds = (types.is_integer, types.is_float64, types.is_timestamp, types.is_string)
         is_countable = any(is_kind(column.type) for is_kind in kinds)
         return is_countable and len(column[:_SAMPLE_ROWS].unique()) > 0.99 * _SAMPLE_ROWS
@@ -301,8 +383,11 @@ def parquet_file(batches: Iterable[pyarrow.RecordBatch]) -> Iterator[bytes]:
     with ExitStack() as stack:
         file: Any = None
         writer: Any = None
+        needs: set[bytes] = set()
         for group in _row_groups(batches):
-            schema = _common([writer.schema, group.schema]) if writer else group.schema
+            needs.update(needs_of(batch).serialize().to_pybytes() for batch in group.to_batches())
+            found = [writer.schema, group.schema] if writer else [group.schema]
+            schema = united(found, map(deserialized, sorted(needs)))
             if group.num_rows and not schema.names:
                 raise ValueError('no row has a key: name them in columns=, or use format="jsonl"')
             if writer is None or schema != writer.schema:

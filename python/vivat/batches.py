@@ -8,8 +8,9 @@ from itertools import chain, groupby, islice
 from types import CodeType, GeneratorType
 from typing import TYPE_CHECKING, Any, Callable
 
-from vivat import randomness
+from vivat import carried, randomness
 from vivat.heartbeat import counted
+from vivat.object_columns import check_summaries
 from vivat.texts import plain_rows
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ class Batches:
         self.batches = counted(batches)
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
-        return chain.from_iterable(counted(batch.to_pylist()) for batch in self.batches)
+        return chain.from_iterable(map(_rows_of, self.batches))
 
     def filtered(self, function: Callable[[Any], Any]) -> Batches:
         """Keeps the rows for which a function returns true, with their types."""
@@ -37,6 +38,27 @@ class Batches:
             return batch.filter(pyarrow.array(mask, pyarrow.bool_()))
 
         return Batches(kept(batch) for batch in self.batches)
+
+
+def _rows_of(batch: RecordBatch) -> Iterator[dict[str, Any]]:
+    from vivat import columns
+
+    columns.note(batch.schema)
+    return counted(batch.to_pylist())
+
+
+class Parts:
+    """Records that come in parts. A part is a list of records, or a batch that stands for its rows.
+
+    Unlike `Batches`, they are no table for later functions. Only sinks take the batches as such.
+    """
+
+    def __init__(self, parts: Iterable[list[Any] | RecordBatch]):
+        self.parts = counted(parts)
+
+    def __iter__(self) -> Iterator[Any]:
+        lists = (part if isinstance(part, list) else part.to_pylist() for part in self.parts)
+        return chain.from_iterable(lists)
 
 
 class Batching:
@@ -61,32 +83,51 @@ class Batching:
 
     def __call__(self, records: Iterable[Any]) -> Iterable[Any]:
         format = self._format or ("arrow" if isinstance(records, Batches) else "list")
-        given = counted(self._given(records, format))
+        changed: dict[str, Any] = {}
+        given = counted(self._given(records, format, changed))
         made = (part for batch in given for part in _parts(self.function(batch), format))
         # An empty list does not tell whether the function makes tables.
         made = (part for part in made if type(part) is not list or part)
-        first = list(islice(made, 1))
+        # A table that the function returns has its own schema, which replaces the carried ones.
+        scope = carried.Scope()
+        with scope:
+            first = list(islice(made, 1))
         if first and _is_table(first[0]):
-            from vivat.arrow import batches_of
+            return Batches(scope.around(_batches_of(chain(first, made), changed)))
+        return chain.from_iterable(_records_of(scope.around(chain(first, made)), scope))
 
-            tables = (
-                it if _is_table(it) else list(plain_rows(it, None)) for it in chain(first, made)
-            )
-            return Batches(it for table in tables for it in batches_of(table))
-        return chain.from_iterable(map(_records_of, chain(first, made)))
-
-    def _given(self, records: Iterable[Any], format: str) -> Iterator[Any]:
+    def _given(self, records: Iterable[Any], format: str, changed: dict[str, Any]) -> Iterator[Any]:
         if format == "list":
-            return lists(records, self.size or SIZE)
-        from vivat import arrow
+            yield from lists(records, self.size or SIZE)
+            return
+        from vivat import arrow, columns
 
         if isinstance(records, Batches):
             batches = arrow.resized(records.batches, self.size)
         else:
             batches = map(arrow.from_rows, lists(plain_rows(records, None), self.size or SIZE))
-        if self.has_floats:
-            batches = map(arrow.with_floats, batches)
-        return (arrow.converted(batch, format) for batch in batches)
+        for batch in batches:
+            schema = batch.schema
+            if isinstance(records, Batches):
+                columns.note(schema)
+            elif carried.noted():
+                batch = arrow.as_records(batch)
+            changed.update(arrow.changed_types(schema, batch.schema, format))
+            if self.has_floats:
+                batch = arrow.with_floats(batch)
+            if format == "pandas":
+                check_summaries(self.function, batch, has_nullable_types=False)
+            yield arrow.converted(batch, format)
+
+
+def _batches_of(parts: Iterable[Any], changed: dict[str, Any]) -> Iterator[RecordBatch]:
+    """Yields a function's results. Columns get back the types that were changed only for it."""
+    from vivat import arrow
+
+    for part in parts:
+        for batch in arrow.batches_of(part if _is_table(part) else list(plain_rows(part, None))):
+            names = [field.name for field in batch.schema if field.type == changed.get(field.name)]
+            yield arrow.restored(batch, names) if names else batch
 
 
 def lists(records: Iterable[Any], size: int) -> Iterator[list[Any]]:
@@ -182,9 +223,12 @@ def _has_sequences(made: dict[Any, Any] | list[Any]) -> bool:
     return any(isinstance(value, list) or _is_array(value) for value in values)
 
 
-def _records_of(made: Any) -> Iterable[Any]:
-    if _is_table(made):
-        from vivat.arrow import batches_of
+def _records_of(parts: Iterable[Any], scope: carried.Scope) -> Iterator[Iterable[Any]]:
+    for part in parts:
+        carried.note(scope.schemas)
+        if _is_table(part):
+            from vivat.arrow import batches_of
 
-        return Batches(batches_of(made))
-    return counted(made)
+            yield Batches(batches_of(part))
+        else:
+            yield counted(part)

@@ -18,6 +18,8 @@ COUNTERS = {
     ("generators", "others"): ("random", "generators"),
     ("remarks", "tab-in-field"): ("records", "with a tab in a field"),
     ("remarks", "changed-record"): ("records", "changed after their yield"),
+    ("remarks", "decimal-objects"): ("frames", "columns of decimals as objects"),
+    ("remarks", "integer-objects"): ("frames", "columns of integers as objects"),
     ("remarks", "key-types"): ("joins", "with keys of two types"),
 }
 _RESERVED = frozenset(COUNTERS.values())

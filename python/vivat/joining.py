@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-import gc
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from tempfile import SpooledTemporaryFile
 from typing import Any, Callable
 
-from vivat import codec
-from vivat.counters import add_detail
+from vivat import carried, codec, key_types
+from vivat.garbage import lasting_objects
 from vivat.heartbeat import counted
 from vivat.keys import canonical
 from vivat.shuffles import Grouping, together
 
 # The right records of a key go to the disk if they have more bytes.
 _HELD_BYTES_MAX = 16 << 20
+# A lookup checks the types of so many left keys without a match.
+_MISSED_KEYS_MAX = 256
 
 
 def tagged(key_of: Callable[[Any], Any], is_left: bool, records: Iterable[Any]) -> Iterator[Any]:
@@ -35,50 +36,66 @@ def _has_nan(key: Any) -> bool:
     return any(map(_has_nan, key)) if isinstance(key, tuple) else bool(key != key)
 
 
-def _text_parts(key: Any) -> Any:
-    return tuple(map(_text_parts, key)) if isinstance(key, tuple) else isinstance(key, str)
-
-
 class Lookup:
-    """Joins records with a small right side, which each task gets whole."""
+    """Joins records with a small right side, which each task gets whole.
 
-    def __init__(self, key_of: Callable[[Any], Any], lines: list[bytes], keeps_unmatched: bool):
+    The lines hold tagged records, or plain ones if there is a `right_key`.
+    """
+
+    def __init__(
+        self,
+        key_of: Callable[[Any], Any],
+        lines: list[bytes],
+        keeps_unmatched: bool,
+        right_key: Callable[[Any], Any] | None = None,
+    ):
         self._key_of = key_of
         self._lines = lines
+        self._right_key = right_key
         self._unmatched = (None,) if keeps_unmatched else ()
         self._matches: dict[Any, list[Any]] = {}
+        # The process may serve more inputs, and each needs the schemas of the right side.
+        self._schemas: set[bytes] = set()
+        self._kinds: key_types.Kinds | None = None
 
     def __call__(self, records: Iterable[Any]) -> Iterator[Any]:
         if self._lines:
             self._load()
+        carried.note(self._schemas)
         key_of, matches_of, unmatched = self._key_of, self._matches.get, self._unmatched
-        key = None
-        for record in counted(records):
-            key = key_of(record)
-            for match in matches_of(key, unmatched):
-                yield key, (record, match)
-        self._check_type(key)
+        missed: set[Any] = set()
+        matched = None
+        try:
+            for record in counted(records):
+                key = key_of(record)
+                matches = matches_of(key, unmatched)
+                if matches is not unmatched:
+                    matched = key
+                elif len(missed) < _MISSED_KEYS_MAX and key not in missed and not _has_nan(key):
+                    missed.add(key)
+                for match in matches:
+                    yield key, (record, match)
+        finally:
+            # `take` does not read to the end.
+            if missed:
+                self._check_types([*missed, matched])
 
-    def _check_type(self, key: Any) -> None:
-        """Reports a left key whose type matches no right key. One key is enough to tell."""
-        is_missing = _has_nan(key) or None in (key if isinstance(key, tuple) else (key,))
-        if is_missing or not self._matches:
-            return
-        if _text_parts(key) not in map(_text_parts, self._matches):
-            add_detail("remarks", "key-types")
+    def _check_types(self, left_keys: list[Any]) -> None:
+        if self._kinds is None:
+            self._kinds = key_types.kinds_of(self._matches)
+        if found := key_types.mismatch(key_types.kinds_of(left_keys), self._kinds):
+            key_types.report_mismatch(found)
 
     def _load(self) -> None:
         matches: dict[Any, list[Any]] = {}
-        # All of this stays until the process ends, so collecting garbage would only cost time.
-        gc.disable()
-        try:
-            for line in counted(codec.unfolded(self._lines)):
-                for key, _, record in codec.unpacked(line):
-                    matches.setdefault(key, []).append(record)
-        finally:
-            gc.freeze()
-            gc.enable()
-        self._matches, self._lines = matches, []
+        records: Iterable[Any]
+        records = chain.from_iterable(map(codec.unpacked, counted(codec.unfolded(self._lines))))
+        if self._right_key is not None:
+            records = tagged(self._right_key, False, records)
+        with lasting_objects(), carried.Scope() as scope:
+            for key, _, record in records:
+                matches.setdefault(key, []).append(record)
+        self._matches, self._schemas, self._lines = matches, scope.schemas, []
 
 
 class Joining(Grouping):
@@ -93,6 +110,14 @@ class Joining(Grouping):
 
     def add(self, records: Iterable[Any]) -> int:
         return super().add((key, (is_left, record)) for key, is_left, record in records)
+
+    def drain(self) -> Iterable[tuple[Any, Any]]:
+        groups = self._groups.items()
+        lefts = [key for key, values in groups if values[-1][0]]
+        rights = [key for key, values in groups if not values[0][0]]
+        key_types.report_side("left", key_types.kinds_of(lefts))
+        key_types.report_side("right", key_types.kinds_of(rights))
+        return super().drain()
 
     def merged(self, key: Any, values: Iterator[list[Any]]) -> Iterator[Any]:
         latest: list[Any] = []

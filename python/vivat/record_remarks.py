@@ -11,6 +11,7 @@ from typing import Any
 from vivat.compat import COUNTERS
 from vivat.counters import add_detail
 from vivat.errors import Remark
+from vivat.version_remarks import remark_of
 
 # Many records may share one long list.
 _MEMBERS_MAX = 256
@@ -23,9 +24,13 @@ _TEXTS = {
         "a generator has changed a dict or list that it had yielded, so {:,} of the records may "
         "have the values of a later one; yield a copy, like dict(row)"
     ),
-    "key-types": (
-        'a key of a join is text on one side only, and "1" does not match 1; vivat.rows gives '
-        "texts, so read with vivat.table, or convert the key in key_by"
+    "decimal-objects": (
+        "a data frame has a column of decimals, which pandas leaves out of describe() and "
+        "numeric_only; give floats=True to map_groups or map_batches"
+    ),
+    "integer-objects": (
+        "a data frame of map_batches has integers beside nulls, which pandas leaves out of "
+        "describe() and numeric_only; call convert_dtypes() on it first"
     ),
 }
 
@@ -55,6 +60,12 @@ def watched(records: Iterable[Any]) -> Iterator[Any]:
 
 def warn_of_records(job: Mapping[str, Any], stacklevel: int) -> None:
     """Warns of what the tasks of a job have counted."""
+    from vivat.key_types import warnings_of
+
+    for text in warnings_of(job.get("counters", {})):
+        warnings.warn(Remark(f"warning: {text}", "key-types"), stacklevel=stacklevel + 1)
+    if versions := remark_of(job.get("counters", {})):
+        warnings.warn(Remark(f"warning: {versions}", "other-versions"), stacklevel=stacklevel + 1)
     for kind, text in _TEXTS.items():
         if count := job.get("counters", {}).get(".".join(COUNTERS["remarks", kind])):
             remark = Remark(f"warning: {text.format(count)}", kind)

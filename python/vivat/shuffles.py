@@ -14,6 +14,12 @@ from typing import Any, Callable, Protocol
 from vivat.heartbeat import counted
 
 Function = Callable[..., Any]
+# A key with its records, or with slices of a table.
+Group = tuple[Any, list[Any]]
+
+# Small groups are handled together, up to so many records or bytes of slices.
+_CHUNK_VALUES = 10_000
+_CHUNK_BYTES = 2 << 20
 
 
 class Shuffle(Protocol):
@@ -118,3 +124,28 @@ class Grouping:
 def together(key: Any, values: Iterator[Any]) -> Iterable[tuple[Any, list[Any]]]:
     """Reduces the values of a key to a list."""
     return ((key, list(values)),)
+
+
+class Slice:
+    """The rows of a table that have one key, in Arrow's IPC format."""
+
+    def __init__(self, schema: bytes, data: bytes):
+        self.schema = schema
+        self.data = data
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Slice, (self.schema, self.data)
+
+
+def chunks_of(groups: Iterable[Group]) -> Iterator[list[Group]]:
+    """Yields lists of groups. No list needs much more memory than its largest group."""
+    chunk, values, size = [], 0, 0
+    for group in groups:
+        chunk.append(group)
+        values += len(group[1])
+        size += sum(len(value.data) for value in group[1] if type(value) is Slice)
+        if values >= _CHUNK_VALUES or size >= _CHUNK_BYTES:
+            yield chunk
+            chunk, values, size = [], 0, 0
+    if chunk:
+        yield chunk

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain, islice
+from itertools import chain, groupby, islice
 from typing import Any, Callable, Protocol
 
-from vivat import codec, texts
-from vivat.batches import Batches, lists
+from vivat import carried, codec, texts
+from vivat.batches import Batches, Parts, lists
 from vivat.heartbeat import counted
 from vivat.schemas import noted_header, noted_lines
 
@@ -42,7 +42,12 @@ class Between(Everything):
     """Hands all records to the next step. They may be of any class."""
 
     def add(self, records: Iterable[Any]) -> Iterator[bytes]:
-        return (codec.folded(codec.packed(batch)) for batch in lists(records, _BATCH))
+        return map(self.line, lists(records, _BATCH))
+
+    @staticmethod
+    def line(records: list[Any]) -> bytes:
+        """Returns one line, with the schemas of the records."""
+        return codec.folded(codec.packed(carried.attached(carried.needed_by(records), records)))
 
 
 class Text(Everything):
@@ -67,8 +72,9 @@ class File(Everything):
 
             if isinstance(records, Batches) and not columns:
                 return arrow.parquet_file(records.batches)
-            rows = lists(texts.plain_rows(records, columns), _BATCH)
-            return arrow.parquet_file(map(arrow.from_rows, rows))
+            if isinstance(records, Parts) and not columns:
+                return arrow.parquet_file(_batches_of_parts(records))
+            return arrow.parquet_file(_batches_of_records(records, columns))
         if format == "csv":
             return noted_header(texts.csv_lines(records, columns))
         if columns:
@@ -76,6 +82,25 @@ class File(Everything):
         if format == "jsonl":
             return noted_lines(texts.json_lines(records, is_typed))
         return Text().add(records)
+
+
+def _batches_of_records(records: Iterable[Any], columns: Sequence[str] | None) -> Iterator[Any]:
+    from vivat import arrow
+
+    return map(arrow.from_rows, lists(texts.plain_rows(records, columns), _BATCH))
+
+
+def _batches_of_parts(records: Parts) -> Iterator[Any]:
+    """Yields batches with the types that their rows would get as records."""
+    from vivat import arrow
+
+    for are_lists, parts in groupby(records.parts, lambda part: isinstance(part, list)):
+        if are_lists:
+            yield from _batches_of_records(chain.from_iterable(parts), None)
+        else:
+            # Arrow shares the memory of a frame, which the function may fill again.
+            for batch in arrow.coalesced(map(arrow.copied, parts)):
+                yield arrow.restored(arrow.as_records(batch), batch.schema.names)
 
 
 class Number(Everything):
@@ -87,6 +112,8 @@ class Number(Everything):
     def add(self, records: Iterable[Any]) -> Iterator[bytes]:
         if isinstance(records, Batches):
             self._number += sum(batch.num_rows for batch in records.batches)
+        elif isinstance(records, Parts):
+            self._number += sum(map(len, records.parts))
         else:
             self._number += sum(1 for _ in records)
         return iter(())

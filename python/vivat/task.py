@@ -5,19 +5,20 @@ from __future__ import annotations
 import copy
 import itertools
 import os
-import re
 from collections.abc import Iterable, Iterator
+from functools import partial
 from hashlib import blake2b
 from inspect import isgeneratorfunction
 from operator import itemgetter
-from typing import IO, Any
+from typing import IO, Any, Callable
 
-from vivat import codec, randomness
-from vivat.batches import Batches, Batching
+from vivat import carried, codec, key_counts, origins, randomness
+from vivat.batches import Batches, Batching, lists
+from vivat.groups import GroupMapping, RowGrouping
 from vivat.heartbeat import counted
-from vivat.plan import Flattening, Plan, applied
+from vivat.plan import Flattening, Operation, Plan, applied
 from vivat.record_remarks import watched
-from vivat.shuffles import Counting, Grouping, Shuffle
+from vivat.shuffles import Counting, Grouping, Shuffle, chunks_of
 from vivat.sinks import Between, File, FirstOfChosen, Number, Text
 from vivat.sources import records_of
 from vivat.tracebacks import Reading
@@ -25,10 +26,12 @@ from vivat.tracebacks import Reading
 # Keys and values that a task holds before it writes them, and how many it adds at once.
 _HELD_MAX = 500_000
 _ADDED = 50_000
+# So many keys get the same schemas.
+_KEYS = 1000
 _GROUP_BYTES_MAX = 4 << 20
+# Begins the first line of a merged part that names the seed of its random numbers.
+_SEED = b"#"
 _PARTITION = "mapreduce_task_partition"
-# The part of a staged input's name that is new in each run.
-_STAGED = re.compile(r".*/side-[0-9a-f]{16}")
 
 
 class Task:
@@ -40,6 +43,7 @@ class Task:
         self._source = source
         self._name = name
         self._known_as = f"split {os.environ.get(_PARTITION)}"
+        carried.begin()
 
     def map(self, segment: int) -> Iterable[bytes]:
         """Runs the first segment over a split of the job's input."""
@@ -48,15 +52,24 @@ class Task:
 
     def serve(self, segment: int, known_as: str) -> Iterable[bytes]:
         """Runs a segment over a file of the job's input, or over what `merge` has written."""
+        branch = None
+        if not segment and (branching := self._plan.branching()):
+            known_as, branch = branching.find(self._name)
         self._known_as = known_as
         for operation in self._plan.segment(segment):
             if isinstance(operation, Batching) and self._is_chosen():
                 operation.prepare()
         if not segment:
-            randomness.begin(_STAGED.sub("", known_as))
+            randomness.begin(known_as)
+            origins.begin(known_as)
+            if branch:
+                return self._run(segment, self._records_of_branch(branch))
             return self._run(segment, self._records(self._plan.source, self._source))
         # Such parts have no names, but no two have the same keys.
         first = self._source.readline()
+        if first.startswith(_SEED):
+            randomness.begin(first[len(_SEED) :].decode().strip())
+            return self._run(segment, self._records("step", self._source))
         randomness.begin(blake2b(first).hexdigest())
         lines = itertools.chain([first] if first else [], self._source)
         return self._run(segment, self._records("step", lines))
@@ -67,6 +80,10 @@ class Task:
 
     def merge(self, step: int) -> Iterable[bytes]:
         """Like `reduce`, but leaves that segment to another step."""
+        if isinstance(self._plan.steps[step].shuffle, RowGrouping):
+            # Equal slices may differ in their padding, so their bytes cannot be the seed.
+            seed = b"%b%b\n" % (_SEED, _seed_of_reducer(step).encode())
+            return itertools.chain([seed], map(Between.line, chunks_of(self._merged(step))))
         return Between().add(self._merged(step))
 
     def _is_chosen(self) -> bool:
@@ -76,25 +93,36 @@ class Task:
     def _records(self, kind: str, source: Any) -> Iterable[Any]:
         return records_of(kind, source, self._name, self._reading)
 
+    def _records_of_branch(self, branch: Plan) -> Iterable[Any]:
+        source = origins.unmarked(self._source) if branch.source == "step" else self._source
+        return applied(branch.operations, self._records(branch.source, source))
+
     def _merged(self, step: int) -> Iterable[Any]:
-        randomness.begin(f"reduce {step} {os.environ.get(_PARTITION)}")
+        randomness.begin(_seed_of_reducer(step))
         this = self._plan.steps[step]
         keys = self._reading.keys(counted(_groups(self._source)))
         merged = (record for pair in keys for record in this.shuffle.merged(*pair))
         return this.around(merged) if this.around else merged
 
     def _run(self, segment: int, records: Iterable[Any]) -> Iterator[bytes]:
-        records = applied(self._plan.segment(segment), records) if self._is_chosen() else ()
+        records = applied(self._operations(segment), records) if self._is_chosen() else ()
         if type(records) is not Batches and self._holds_yielded_records(segment):
             records = watched(records)
         if segment < len(self._plan.steps):
-            yield from self._shuffled(iter(records), _unused(self._plan.steps[segment].shuffle))
+            yield from self._shuffled(records, _unused(self._plan.steps[segment].shuffle))
         elif isinstance(self._plan.sink, FirstOfChosen):
             yield from self._plan.sink.listed(self._known_as, records)
         else:
             sink = _unused(self._plan.sink)
             yield from sink.add(records)
             yield from sink.finish()
+
+    def _operations(self, segment: int) -> Iterator[Operation]:
+        for operation in self._plan.segment(segment):
+            if isinstance(operation, GroupMapping):
+                yield partial(operation, track=self._reading.keys)
+            else:
+                yield operation
 
     def _holds_yielded_records(self, segment: int) -> bool:
         """Returns true if a generator goes on before its records are written."""
@@ -106,13 +134,40 @@ class Task:
             for operation in plan.segment(segment)
         )
 
-    def _shuffled(self, records: Iterator[Any], shuffle: Shuffle) -> Iterator[bytes]:
-        lines = _lines_of_group if isinstance(shuffle, Grouping) else codec.pair_line
+    def _shuffled(self, records: Iterable[Any], shuffle: Shuffle) -> Iterator[bytes]:
+        if isinstance(shuffle, RowGrouping):
+            if isinstance(records, Batches):
+                for key, rows in shuffle.sliced(records):
+                    yield codec.pair_line(key, carried.attached(carried.noted(), [rows]))
+                return
+            records = shuffle.keyed(records)
+
+        records = iter(records)
         for first in records:
             shuffle.add((first,))
-            if shuffle.add(itertools.islice(records, _ADDED)) > _HELD_MAX:
-                yield from itertools.starmap(lines, shuffle.drain())
-        yield from itertools.starmap(lines, self._reading.keys(shuffle.drain()))
+            held = shuffle.add(itertools.islice(records, _ADDED))
+            if held > _HELD_MAX:
+                yield from _drained(shuffle, iter)
+            if isinstance(shuffle, Counting) and key_counts.is_faster(held):
+                yield from key_counts.handed_over(records, shuffle)
+        yield from _drained(shuffle, self._reading.keys)
+
+
+def _seed_of_reducer(step: int) -> str:
+    return f"reduce {step} {os.environ.get(_PARTITION)}"
+
+
+def _drained(shuffle: Shuffle, track: Callable[[Any], Any]) -> Iterator[bytes]:
+    """Yields the lines of what a shuffle holds. Any of them may be a reducer's only one."""
+    is_grouping = isinstance(shuffle, Grouping)
+    for pairs in lists(shuffle.drain(), _KEYS):
+        schemas = carried.needed_by(pairs)
+        if is_grouping:
+            yield from (_lines_of_group(key, values, schemas) for key, values in track(pairs))
+            continue
+        if schemas:
+            pairs = [(key, carried.attached(schemas, value)) for key, value in pairs]
+        yield from itertools.starmap(codec.pair_line, track(pairs))
 
 
 def _unused(holder: Any) -> Any:
@@ -124,14 +179,14 @@ def _unused(holder: Any) -> Any:
     return own
 
 
-def _lines_of_group(key: Any, values: Any) -> bytes:
+def _lines_of_group(key: Any, values: Any, schemas: tuple[bytes, ...]) -> bytes:
     """Divides the values of a frequent key among lines, so that no reducer holds them all."""
-    line = codec.pair_line(key, values)
+    line = codec.pair_line(key, carried.attached(schemas, values) if schemas else values)
     if len(line) <= _GROUP_BYTES_MAX or len(values) < 2:
         return line
     step = max(1, len(values) * _GROUP_BYTES_MAX // len(line) // 2)
     starts = range(0, len(values), step)
-    return b"".join(_lines_of_group(key, values[start : start + step]) for start in starts)
+    return b"".join(_lines_of_group(key, values[at : at + step], schemas) for at in starts)
 
 
 def _groups(lines: Iterable[bytes]) -> Iterator[tuple[Any, Iterator[Any]]]:

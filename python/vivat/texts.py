@@ -8,9 +8,14 @@ from dataclasses import fields, is_dataclass
 from itertools import chain, islice
 from typing import Any
 
+from vivat import carried
 from vivat.record_remarks import note_tab
 
 _SCALARS = (str, int, float, bool, type(None))
+# The other classes that the rows of a table have.
+_OF_TABLES = frozenset(
+    ("date", "datetime", "time", "timedelta", "Timestamp", "Timedelta", "Decimal", "UUID")
+)
 # Rows of CSV wait in memory up to this size, and then on the disk.
 _HELD_BYTES_MAX = 8 << 20
 _HELD_ROWS = 100
@@ -115,7 +120,18 @@ def as_row(record: Any, columns: Sequence[str] | None) -> dict[Any, Any]:
 
 def plain_rows(records: Iterable[Any], columns: Sequence[str] | None) -> Iterator[dict[str, Any]]:
     """Copies each record as it arrives, because a generator may change it and yield it again."""
-    return (plain(as_row(record, columns)) for record in records)
+    # Most rows are flat, and have only the names and classes of earlier ones.
+    names: set[str] = set()
+    flat: set[type] = set(_SCALARS)
+    for record in records:
+        row = as_row(record, columns)
+        if names.issuperset(row) and flat.issuperset(map(type, row.values())):
+            yield dict(row)
+            continue
+        copied = plain(row)
+        names.update(copied)
+        flat.update(type(value) for value in copied.values() if type(value).__name__ in _OF_TABLES)
+        yield copied
 
 
 def names_of(rows: Iterable[dict[str, Any]]) -> list[str]:
@@ -128,9 +144,9 @@ def json_lines(records: Iterable[Any], is_typed: bool) -> Iterator[bytes]:
     import json
 
     def other(value: Any) -> str:
-        if is_typed:
-            return str(value.isoformat()) if hasattr(value, "isoformat") else _whole_text(value)
         name = type(value).__name__
+        if is_typed or (name in _OF_TABLES and carried.noted()):
+            return str(value.isoformat()) if hasattr(value, "isoformat") else _whole_text(value)
         raise TypeError(f'JSON has no {name}: turn it into a str or list, or use format="parquet"')
 
     encode = json.JSONEncoder(ensure_ascii=False, default=other).encode

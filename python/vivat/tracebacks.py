@@ -10,7 +10,7 @@ import traceback
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from vivat import counters
+from vivat import counters, version_remarks
 from vivat.errors import TRACEBACK_MARK
 
 _RECORD_SHOWN = 300
@@ -20,6 +20,16 @@ _LINE_SHOWN = 300
 _CAUSES_MAX = 10
 # The last is how a name fails to resolve without a network.
 _DENIED = (errno.EACCES, errno.EPERM, errno.EROFS, -3)
+# Common modules whose packages have other names.
+_PACKAGES = {
+    "PIL": "pillow",
+    "bs4": "beautifulsoup4",
+    "cv2": "opencv-python-headless",
+    "dateutil": "python-dateutil",
+    "skimage": "scikit-image",
+    "sklearn": "scikit-learn",
+    "yaml": "pyyaml",
+}
 # The modules of this package that call functions of the user.
 _CALLERS = (
     "plan.py",
@@ -51,7 +61,8 @@ class Reading:
         """Yields keys, with their values."""
         self._rest = None
         for pair in keys:
-            self._key = pair
+            # Taking a key may have read records.
+            self._key, self._rest = pair, None
             yield pair
 
     def latest(self) -> str:
@@ -91,6 +102,8 @@ def tell(error: BaseException, reading: Reading, origins: Mapping[str, str]) -> 
         print(f"At {latest}:", file=sys.stderr)
     if advice := _advice(error):
         print(advice, file=sys.stderr)
+    if differences := version_remarks.differences():
+        print(f"The worker has {', '.join(differences)}.", file=sys.stderr)
     # The error comes last: the cluster repeats the last line where there is room for only one.
     print(short, file=sys.stderr)
 
@@ -110,8 +123,11 @@ def _frames_of_user(stack: Sequence[traceback.FrameSummary]) -> list[traceback.F
 
 def _advice(error: BaseException) -> str:
     if isinstance(error, ModuleNotFoundError):
+        top = (error.name or "").partition(".")[0]
+        package = repr(_PACKAGES[top]) if top in _PACKAGES else "..."
         return (
-            f"The worker's Python lacks {error.name!r}. Name its package in requirements=[...], "
+            f"The worker's Python lacks {error.name!r}. "
+            f"Name its package in requirements=[{package}], "
             "install it on the workers, or choose an interpreter that has it with python=..."
         )
     if any(type(it).__module__.startswith("huggingface_hub") for it in _causes(error)):
@@ -121,6 +137,11 @@ def _advice(error: BaseException) -> str:
         )
     if isinstance(error, TypeError) and "unhashable type" in str(error):
         return "Keys and counted records must be hashable: a tuple is, a list or dict is not."
+    if isinstance(error, TypeError) and "decimal.Decimal" in str(error):
+        return (
+            "Decimals do not mix with floats. Convert them with float(), or give floats=True to "
+            "map_groups or map_batches."
+        )
     if isinstance(error, (FileNotFoundError, NotADirectoryError)):
         return (
             "Functions run in a sandbox with a directory of their own, perhaps on another machine. "

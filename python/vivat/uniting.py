@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Callable
 from vivat import sinks, texts
 from vivat.command import this_host
 from vivat.errors import FunctionFailed, JobFailed
+from vivat.heartbeat import counted
 from vivat.outputs import files_of
 from vivat.saved import decompressed
 from vivat.schemas import is_unconfirmed, is_uniform, noted_header, number_of
@@ -65,7 +66,8 @@ def unite(
         # Those workers cannot write there.
         cluster, options = type(cluster)("embedded"), {"progress": options.get("progress", True)}
     try:
-        sink = _Converting(suffix, found)
+        needs = _needs(found, cluster, place, options) if suffix == ".parquet" else []
+        sink = _Converting(suffix, found, needs)
         amend = f"task.amend={number_of(sink.schema())}"
         second = cluster.blobs(place, reuse=True, param=amend, **options)._run(sink, {}, place)
         if not is_uniform(second.job) and _schemas(cluster, place, suffix, options)[1:]:
@@ -93,29 +95,68 @@ def _was_fetched(cluster: Cluster, place: str) -> bool:
 
 def _schemas(cluster: Cluster, place: str, suffix: str, options: Mapping[str, Any]) -> list[bytes]:
     """Returns the distinct schemas, in the order of the files."""
+    return _read_all(partial(_schema_of, suffix), cluster, place, suffix, options)
+
+
+def _needs(
+    found: Sequence[bytes], cluster: Cluster, place: str, options: Mapping[str, Any]
+) -> list[bytes]:
+    """Returns what the values need in the columns of Parquet files that have several types."""
+    from vivat.arrow_types import conflicts, deserialized
+
+    names = conflicts(map(deserialized, found))
+    if not names:
+        return []
+    return _read_all(partial(_needs_of, names), cluster, place, ".parquet", options)
+
+
+def _read_all(
+    read: Callable[[Any], list[bytes]],
+    cluster: Cluster,
+    place: str,
+    suffix: str,
+    options: Mapping[str, Any],
+) -> list[bytes]:
+    """Calls `read` with each open file of a result, and returns its distinct answers."""
     folder = place.removeprefix("file://")
     if "://" in folder:
         files = cluster.blobs(place, **options).filter(lambda blob: blob[0].endswith(suffix))
-        found = files.map(partial(_schema_of_blob, suffix)).collect()
+        found = files.flat_map(BlobReader(read, suffix)).collect()
     else:
         found = []
         for path in files_of(Path(folder), f"**/*{suffix}"):
             with open(path, "rb") as file:
-                found.append(_schema_of(suffix, file))
-    return list(dict.fromkeys(filter(None, found)))
+                found += read(file)
+    return list(dict.fromkeys(found))
 
 
-def _schema_of_blob(suffix: str, blob: tuple[str, bytes]) -> bytes:
-    return _schema_of(suffix, io.BytesIO(blob[1]))
+class BlobReader:
+    """Calls `read` with a blob as an open file. The suffix tells whether workers need pyarrow."""
+
+    def __init__(self, read: Callable[[Any], list[bytes]], suffix: str):
+        self._read = read
+        self.suffix = suffix
+
+    def __call__(self, blob: tuple[str, bytes]) -> list[bytes]:
+        return self._read(io.BytesIO(blob[1]))
 
 
-def _schema_of(suffix: str, file: Any) -> bytes:
+def _schema_of(suffix: str, file: Any) -> list[bytes]:
     if suffix == ".parquet":
         from pyarrow import parquet
 
-        return bytes(parquet.read_schema(file).remove_metadata().serialize())
+        return [bytes(parquet.read_schema(file).remove_metadata().serialize())]
     names = next(_rows(decompressed(file, suffix)), None)
-    return _header(names) if names else b""
+    return [_header(names)] if names else []
+
+
+def _needs_of(names: Sequence[str], file: Any) -> list[bytes]:
+    from pyarrow import parquet
+
+    from vivat.arrow_types import needs_of
+
+    batches = counted(parquet.ParquetFile(file).iter_batches(columns=names))
+    return sorted({bytes(needs_of(batch).serialize()) for batch in batches})
 
 
 def _rows(file: Any) -> Iterator[list[str]]:
@@ -129,9 +170,10 @@ def _header(names: Sequence[str]) -> bytes:
 class _Converting(sinks.File):
     """Writes each file again, with the schema that unites those that were found."""
 
-    def __init__(self, suffix: str, found: Sequence[bytes]):
+    def __init__(self, suffix: str, found: Sequence[bytes], needs: Sequence[bytes]):
         super().__init__(suffix, None)
         self._found = found
+        self._needs = needs
 
     def _names(self) -> list[str]:
         headers = (next(_rows(io.BytesIO(header))) for header in self._found)
@@ -141,11 +183,9 @@ class _Converting(sinks.File):
         """Returns the Arrow schema, or the header of CSV."""
         if self.suffix != ".parquet":
             return _header(self._names())
-        from pyarrow import ipc, py_buffer
+        from vivat.arrow_types import deserialized, united
 
-        from vivat.arrow import united
-
-        return united([ipc.read_schema(py_buffer(it)) for it in self._found])
+        return united(list(map(deserialized, self._found)), map(deserialized, self._needs))
 
     def add(self, records: Iterable[Any]) -> Iterator[bytes]:
         ((_, data),) = records

@@ -1,0 +1,150 @@
+"""Makes the data frames that the function of `map_groups` gets.
+
+Converting a table to pandas takes as long for ten rows as for thousands. So consecutive groups of
+one schema are converted together, and each gets its rows of that frame.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from itertools import chain, groupby
+from typing import Any
+
+import numpy
+import pandas
+import pyarrow
+from pyarrow import types
+
+from vivat import arrow, group_slices
+from vivat.shuffles import Group, Slice, chunks_of
+from vivat.texts import plain_rows
+
+# NumPy has no null for these types. Objects would be left out of summaries, and floats lose digits.
+_NULLABLE = {
+    pyarrow.int64(): pandas.Int64Dtype(),
+    pyarrow.uint64(): pandas.UInt64Dtype(),
+    pyarrow.bool_(): pandas.BooleanDtype(),
+}
+_COPIES_ON_WRITE = int(pandas.__version__.partition(".")[0]) >= 3
+
+# A table, and the key and number of rows of each group in it.
+Chunk = tuple[pyarrow.Table, list[tuple[Any, int]]]
+
+
+def tables_of(groups: Iterable[Group]) -> Iterator[Chunk]:
+    """Yields the rows of the groups as tables."""
+    for chunk in chunks_of(groups):
+        for schema, run in groupby(chunk, _schema_of):
+            if schema:
+                yield _from_slices(list(run))
+            else:
+                yield from _from_others(list(run))
+
+
+def _schema_of(group: Group) -> bytes | None:
+    """Returns the schema of a group that consists of slices with the same one."""
+    schemas = {value.schema if type(value) is Slice else None for value in group[1]}
+    return schemas.pop() if len(schemas) == 1 else None
+
+
+def _from_slices(groups: list[Group]) -> Chunk:
+    batches, sizes = [], []
+    for key, slices in groups:
+        own = list(group_slices.batches_of(slices))
+        batches += own
+        sizes.append((key, sum(map(len, own))))
+    return pyarrow.Table.from_batches(batches).combine_chunks(), sizes
+
+
+def _from_others(groups: list[Group]) -> Iterator[Chunk]:
+    rows = list(chain.from_iterable(values for _, values in groups))
+    table = None
+    if _are_uniform(rows):
+        with suppress(TypeError, ValueError):
+            table = arrow.joined([_from_records(rows)])
+    if table is not None:
+        yield table, [(key, len(values)) for key, values in groups]
+        return
+
+    for key, values in groups:
+        batches: list[pyarrow.RecordBatch] = []
+        for are_slices, run in groupby(values, lambda value: type(value) is Slice):
+            part = list(run)
+            batches += group_slices.batches_of(part) if are_slices else [_from_records(part)]
+        table = arrow.joined(batches)
+        yield table, [(key, len(table))]
+
+
+def _from_records(records: Iterable[Any]) -> pyarrow.RecordBatch:
+    return arrow.as_records(arrow.from_rows(list(plain_rows(records, None))))
+
+
+def _are_uniform(rows: list[Any]) -> bool:
+    """Returns true if no group would get other columns or types from the rows of its neighbours."""
+    if set(map(type, rows)) != {dict} or len(set(map(tuple, rows))) > 1:
+        return False
+    for name in rows[0]:
+        values = [row[name] for row in rows if row[name] is not None]
+        if not values:
+            continue
+        first = values[0]
+        is_nested = hasattr(first, "__len__") and not isinstance(first, (str, bytes))
+        if is_nested or len(set(map(type, values))) > 1:
+            return False
+        if hasattr(first, "tzinfo") and any(value.tzinfo != first.tzinfo for value in values):
+            return False
+        if hasattr(first, "same_quantum") and not all(map(first.same_quantum, values)):
+            return False
+    return True
+
+
+def frames_of(table: pyarrow.Table, sizes: Iterable[tuple[Any, int]]) -> Iterator[tuple[Any, Any]]:
+    """Yields each key with its frame."""
+    varying: dict[int, _Nullable | _Nested] = {}
+    for number, column in enumerate(table.columns):
+        if column.type in _NULLABLE and column.null_count:
+            varying[number] = _Nullable(column)
+            filled = column.fill_null(False if types.is_boolean(column.type) else 0)
+        elif any(map(arrow.needs_objects, column.chunks)):
+            varying[number] = _Nested(column)
+            filled = pyarrow.nulls(len(column))
+        else:
+            continue
+        table = table.set_column(number, table.schema.names[number], filled)
+
+    whole, start = table.to_pandas(), 0
+    for key, size in sizes:
+        frame = whole.iloc[start : start + size]
+        if not _COPIES_ON_WRITE:
+            frame = frame.copy()
+        frame.index = pandas.RangeIndex(size)
+        for number, source in varying.items():
+            if (values := source.of_group(start, size)) is not None:
+                frame.isetitem(number, values)
+        yield key, frame
+        start += size
+
+
+class _Nullable:
+    """A column of integers or booleans. It has a nullable type in the groups with a null."""
+
+    def __init__(self, column: pyarrow.ChunkedArray):
+        self._values = column.to_pandas(types_mapper=_NULLABLE.get).array
+        self._nulls_before = numpy.concatenate([[0], self._values.isna().cumsum()])
+
+    def of_group(self, start: int, size: int) -> Any:
+        if self._nulls_before[start] == self._nulls_before[start + size]:
+            return None
+        return self._values[start : start + size].copy()
+
+
+class _Nested:
+    """A column that has Python objects in the groups whose values NumPy would change."""
+
+    def __init__(self, column: pyarrow.ChunkedArray):
+        self._column = column
+
+    def of_group(self, start: int, size: int) -> Any:
+        values = pyarrow.concat_arrays(self._column.slice(start, size).chunks)
+        return arrow.objects(values) if arrow.needs_objects(values) else values.to_pandas().values
