@@ -5,35 +5,21 @@ from __future__ import annotations
 import inspect
 import os
 import re
-import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from functools import partial
 from operator import index, itemgetter
-from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Callable, Generic, TypeVar, overload
 
-from vivat import batches, groups, mapreduce, pieces, shuffles, sinks
+from vivat import batches, flow_job, groups, mapreduce, running, saving, shuffles, sinks
 from vivat import plan as planned
-from vivat.combining import Join, Staging, combined
-from vivat.command import cleaning_up, unknown_keyword
-from vivat.errors import Conflict, NotFound, UsageError, usage
-from vivat.idle_slots import remarking
-from vivat.item_files import with_versions, without_version
-from vivat.job import NO_INPUT
-from vivat.job_file import JobFile, slots_of
-from vivat.outputs import files_by_input
+from vivat.combining import Join, combined
+from vivat.command import unknown_keyword
+from vivat.errors import UsageError, usage
 from vivat.plan import Operation, Plan, Step
-from vivat.randomness import Capture
-from vivat.result_inputs import refuse_copies
-from vivat.saved import Saved, suffix_of
-from vivat.schemas import has_schema
-from vivat.secret_names import merged, only_secrets
+from vivat.staging import Branch
 from vivat.taking import taken
-from vivat.uniting import confirmed, unite
-from vivat.written import Table
+from vivat.uses import Use
 
 if TYPE_CHECKING:
     from vivat.cluster import Cluster
@@ -59,8 +45,8 @@ def _itself(record: Any) -> Any:
 class Flow(Generic[T]):
     """A lazy pipeline of operations on records. Nothing runs until you ask for a result.
 
-    `collect`, `top`, `take`, `count` and `save` run the job and wait for it; `submit` only
-    starts it.
+    `collect`, `top`, `take`, `count`, `save` and `cache` run the job and wait for it; `submit`
+    only starts it.
     """
 
     _cluster: Cluster
@@ -76,11 +62,19 @@ class Flow(Generic[T]):
     # The flows of a union or a join, instead of inputs.
     _sides: tuple[Flow[Any], ...] = ()
     _join: Join | None = None
+    # Cached or staged records, instead of inputs.
+    _branches: tuple[Branch, ...] = ()
+    # Whether the records of a cache are the rows of a typed table.
+    _has_cached_rows: bool = False
+    # The user's functions in the plan.
+    _uses: tuple[Use, ...] = field(default=(), compare=False)
 
     def __repr__(self) -> str:
         over = ", ".join(self._inputs) or self._plan.source
         if self._sides:
             over = "a join" if self._join else "a union"
+        elif self._branches:
+            over = "a cache"
         return f"<vivat.Flow over {over}; collect(), top(10) or save(...) run it>"
 
     if not TYPE_CHECKING:
@@ -129,6 +123,8 @@ class Flow(Generic[T]):
             raise usage(f"size is at least 1, not {size}")
         if isinstance(function, type) and "__call__" not in dir(function):
             raise TypeError(f"{function.__name__} needs a method __call__(self, batch)")
+        if format is None and self._has_cached_rows and self._has_typed_rows():
+            format = "arrow"
         batching = batches.Batching(_called(function), size, format)
         if floats:
             batching.has_floats = True
@@ -169,7 +165,7 @@ class Flow(Generic[T]):
             function = partial(groups.column, function)
         elif isinstance(function, (list, tuple)):
             function = partial(groups.columns, tuple(function))
-        return KeyedFlow(self, _called(function))
+        return KeyedFlow(self._using(function), _called(function))
 
     def map_reduce(self, job: MapReduce | type[MapReduce]) -> Flow[Any]:
         """Applies a class with a mapper and a reducer, and perhaps a combiner."""
@@ -180,8 +176,15 @@ class Flow(Generic[T]):
                 raise usage(f"{name} would never be called", "`vivat mrjob` runs scripts of mrjob")
             if callable(method) and name.startswith(("mapper", "combiner", "reducer")):
                 _called(method)
-        pairs = self._with(partial(mapreduce.mapped, job))
+        pairs = self._using(job)._with(partial(mapreduce.mapped, job))
         return pairs._shuffled(job.shuffle(), partial(mapreduce.reduced, job))
+
+    def cache(self, **options: Any) -> Flow[T]:
+        """Runs the flow now, and returns a flow over its records, which may be of any class.
+
+        They stay on the disk or in the cluster until the script ends, or no flow needs them.
+        """
+        return replace(running.cached(self, options), _has_cached_rows=self._has_typed_rows())
 
     def collect(self, **options: Any) -> list[T]:
         """Runs the job and returns all records."""
@@ -225,84 +228,8 @@ class Flow(Generic[T]):
         `partition_by`, or the format `delta`, a query writes the records, as in `write_sql`. A
         Delta table also takes `merge_on`, `newest_by`, `delete_where` and `add_columns`.
         """
-        if "only_new" in options:
-            raise usage("only a query knows which files are new", "use write_sql(only_new=...)")
-        delta_flags = ("merge_on", "newest_by", "delete_where", "add_columns")
-        delta = {name: options.pop(name) for name in delta_flags if name in options}
-        if delta and format != "delta":
-            raise usage(f"{next(iter(delta))} needs a Delta table", 'add format="delta"')
-        if format == "delta" or partition_by or append:
-            table = {"partition_by": partition_by, "append": append, **delta}
-            return self._save_table(output, format, columns, table, options)
-        output, given = os.fspath(output), merged(self._options, options)
-        suffix = suffix_of(output, format)
-        is_per_file = self._plan.source in ("table", "blobs") or any(
-            map(given.get, ("reuse", "keep_going"))
-        )
-        suffix = suffix or (".txt" if is_per_file and not self._plan.steps else "")
-        if columns and suffix.partition(".txt")[0] == "":
-            raise usage("text has no columns", 'add format="csv"')
-        result = self._run(sinks.File(suffix, columns) if suffix else sinks.Text(), options, output)
-        if not suffix:
-            result._check_name(output)
-            return result
-        if not result.job.get("is_forgotten"):
-            again = {**options, "key": given.get("key") and f"confirm-{result.job['job_id']}"}
-            run_again = partial(self._run, sinks.File(suffix, columns), again, output)
-            result = confirmed(result, run_again)
-            unite(self._cluster, output, suffix, result.job, given)
-        order = list(self._slices(given)) if given.get("reuse") else []
-        saved = Saved(self._cluster, output, suffix, result, order, columns or ())
-        saved._check_name(output)
-        return saved
-
-    def _save_table(
-        self,
-        output: str | os.PathLike[str],
-        format: str | None,
-        columns: Sequence[str] | None,
-        table: Mapping[str, Any],
-        options: Mapping[str, Any],
-    ) -> Result:
-        """Saves the records as Parquet, from which a query makes the table."""
-        options = merged(self._options, options)
-        if options.get("reuse"):
-            raise usage("reuse=True needs a file for each input, and this table has others")
-        # The key belongs to the job that changes the table.
-        keyed = self._keyed((format, columns, table), options, os.fspath(output))
-        options.pop("key", None)
-        table = {**table, **keyed, "overwrite": options.pop("overwrite", False)}
-        limits = {name: options.get(name) for name in ("max_running", "outage_wait")}
-        table = {
-            **table,
-            **limits,
-            **only_secrets(options),
-            "progress": options.get("progress", True),
-        }
-        if self._cluster._earlier(keyed):
-            return self._cluster.write_sql(f"from '{NO_INPUT}'", output, format, **table)
-        with cleaning_up(), ExitStack() as stack:
-            folder = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-"))
-            flow = replace(self, _options=options)
-            rows = self._cluster._saved(flow, f"{folder}/rows", stack, os.fspath(output), columns)
-            table = {**table, "tables": {"saved": rows}}
-            if has_schema(rows.job) or self._has_rows(rows):
-                result = self._cluster.write_sql("select * from saved", output, format, **table)
-            elif table["append"] or table.get("merge_on"):
-                result = Table(self._cluster, os.fspath(output), rows.job, options)
-            else:
-                raise usage("there are no records", "only append=True can do without their columns")
-        result.failures = rows.failures
-        return result
-
-    def _has_rows(self, saved: Result) -> bool:
-        """Asks the files, because older masters may have dropped the sums of their schemas."""
-        try:
-            return bool(self._cluster.sql("select 1 from saved limit 1", saved=saved).records())
-        except NotFound as error:
-            if "no files" not in str(error):
-                raise
-            return False
+        table = {"partition_by": partition_by, "append": append}
+        return saving.save(self, output, format, columns, table, options)
 
     def submit(self, key: str | None = None, **options: Any) -> Job:
         """Starts the job and returns it without waiting. `Job.values()` returns its records.
@@ -310,58 +237,12 @@ class Flow(Generic[T]):
         The same `key` gives the same job: later, or in another process, `Cluster.job(key=...)`
         finds it. Reusing a key with different functions, inputs or options raises `Conflict`.
         """
-        from vivat.repeating import flow_fingerprint, if_same
+        return running.submit(self, key, options)
 
-        fingerprint = None if key is None else flow_fingerprint(self, options)
-        keyed: dict[str, Any] = {"key": key, "fingerprint": fingerprint}
-        if earlier := self._cluster._earlier(keyed):
-            return self._cluster._submitted(earlier)
-        # Older masters would report a known key only after the sides or pieces were made again.
-        has_earlier_jobs = self._sides or merged(self._options, options).get("divide")
-        if key is not None and has_earlier_jobs and (own := self._cluster._own_job(key)):
-            return if_same(own, key, fingerprint)
-        try:
-            with ExitStack() as stack:
-                flow = Staging(stack, options).resolved(self)
-                refuse_copies(flow._inputs)
-                new, _ = flow._divided(flow._job(sinks.Everything(), {}), stack)
-                with new.written(keep=True, key=key, fingerprint=fingerprint) as file:
-                    job = self._cluster.submit(file, **keyed, **new.flags())
-                # The job still needs its pieces and sides.
-                stack.pop_all()
-                return job
-        except Conflict as error:
-            # Take the job id from the error, because other users' jobs may have the same key.
-            known = re.search(r"\bjob-\d+\b", error.message.replace(f"`{key}`", ""))
-            if error.code != "key-conflict" or known is None:
-                raise
-        return if_same(self._cluster.job(known[0]), key, fingerprint)
-
-    def _job(self, sink: sinks.Sink, options: Mapping[str, Any]) -> JobFile:
-        plan, options = replace(self._plan, sink=sink), merged(self._options, options)
-        if plan.source == "lines" and options.get("format") == "whole-file":
-            plan = replace(plan, source="texts")
-        elif plan.source in ("blobs", "paths", "items") and options.keys() & {"format", "encoding"}:
-            raise usage(f"{plan.source} have neither a format nor an encoding")
-        elif str(options.get("format")).startswith("fixed:"):
-            raise usage("flows read no records of a fixed length", "vivat.blobs gives the bytes")
-        data, capture = {}, Capture()
-        if self._local is not None:
-            from vivat.local_values import encoded
-
-            slices = self._slices(options)
-            if plan.source == "items" and options.get("reuse"):
-                slices = with_versions(slices)
-            data = encoded(slices, plan, capture)
-            # With `keep_going`, a job would fail if all of its few inputs did.
-            if isinstance(sink, sinks.FirstOfChosen) and not options.get("keep_going"):
-                data = {name: data[name] for name in sink.chosen}
-        return JobFile(self._cluster, plan, self._inputs, data, options, self._needs, capture)
-
-    def _slices(self, options: Mapping[str, Any]) -> dict[str, Any]:
+    def _slices(self) -> dict[str, Any]:
         from vivat.local_values import divided
 
-        return {} if self._local is None else divided(self._local, self._plan, options)
+        return {} if self._local is None else divided(self._local, self._plan, self._options)
 
     def _values(self, sink: sinks.Sink, options: Mapping[str, Any]) -> Any:
         return self._run(sink, options).values()
@@ -369,98 +250,19 @@ class Flow(Generic[T]):
     def _run(
         self, sink: sinks.Sink, options: Mapping[str, Any], output: str | None = None
     ) -> Result:
-        """Runs the jobs of the flow's sides and then its own, and waits for them."""
-        keyed = self._keyed(sink, options, output)
-        options = {**options, **keyed}
-        if self._cluster._earlier(keyed):
-            # The command only waits for the key's job and fetches its result, so any job will do.
-            given = merged(self._options, options)
-            kept = ("overwrite", "output_format", "progress", "secret", "timeout")
-            flags = {name: given[name] for name in kept if name in given}
-            result = self._cluster.files(NO_INPUT)._run_job(
-                sinks.Everything(), {**flags, **keyed}, output
-            )
-            self._name_failed_items(result, given)
-            return result
-        with cleaning_up(), ExitStack() as stack:
-            staging = Staging(stack, options, output)
-            result = staging.resolved(self, isinstance(sink, sinks.File))._run_job(sink, {}, output)
-        staging.add_to(result)
-        return result
+        return running.run(self, sink, options, output)
 
-    def _keyed(
-        self, action: object, options: Mapping[str, Any], output: str | None
-    ) -> dict[str, Any]:
-        """Returns the options by which a repeated call finds its job, if it has a key."""
-        key = merged(self._options, options).get("key")
-        if key is None:
-            return {}
-        from vivat.repeating import call_fingerprint
+    def _run_job(self, sink: sinks.Sink, output: str | None = None) -> Result:
+        return flow_job.run(self, sink, output)
 
-        return {"key": key, "fingerprint": call_fingerprint(self, action, options, output)}
+    def _has_typed_rows(self) -> bool:
+        """Returns true if the records are still the rows of a table."""
+        plan = self._plan
+        only_filters = all(isinstance(one, planned.Filtering) for one in plan.operations)
+        return (plan.source == "table" or self._has_cached_rows) and only_filters and not plan.steps
 
-    def _run_job(
-        self, sink: sinks.Sink, options: Mapping[str, Any], output: str | None = None
-    ) -> Result:
-        """Runs a flow with one source, and waits for it."""
-        counted: Mapping[str, int] = {}
-        with cleaning_up(), ExitStack() as stack:
-            job, unread = self._divided(self._job(sink, options), stack, output)
-            stack.callback(lambda: job.capture.settle(counted))
-            may_divide = job.reads_whole_files() and not isinstance(sink, pieces.Cutting)
-            watching = remarking(job.usable_slots() if may_divide else 0)
-            with job.written() as file, watching as watch:
-                flags = {"output": output, **job.flags()} if output else job.flags()
-                result = self._cluster._run(file, [], [], flags, job.variables(), watch)
-            counted = result.job.get("generators", {})
-        self._name_failed_items(result, job.options)
-        result.failures[:0] = unread
-        return result
-
-    def _name_failed_items(self, result: Result, options: Mapping[str, Any]) -> None:
-        if result.failures and self._plan.source == "items":
-            slices = self._slices(options)
-            for failure in result.failures:
-                name = without_version(os.path.basename(failure["input"]))
-                failure["items"] = slices.get(name, [])
-
-    def _divided(
-        self, job: JobFile, stack: ExitStack, output: str | None = None
-    ) -> tuple[JobFile, list[dict[str, Any]]]:
-        """Cuts the input if the job asks for it. Returns the job and the failed files."""
-        if not job.options.get("divide") or job.data:
-            return job, []
-        if job.plan.source in ("blobs", "paths", "texts"):
-            raise usage("divide=True shares the records of a file, and here a file is one record")
-        if job.options.get("skip_bad_records"):
-            # The job that cuts is one of `each`, which leaves out only whole files.
-            raise usage(
-                "divide=True cannot skip bad records",
-                'share the file with split_size="1MiB" instead, or leave out skip_bad_records',
-            )
-        if job.options.get("keep_others"):
-            # A file that has shrunk would keep the results of its last pieces.
-            raise usage("keep_others=True knows files, and not their pieces", "leave out divide")
-        name = f"pieces-{secrets.token_hex(8)}"
-        place = f"vivat://{name}"
-        if job.workers is None:
-            place = f"{stack.enter_context(TemporaryDirectory(prefix='vivat-pieces-'))}/{name}"
-        source = Plan(source=job.plan.source)
-        first = Flow[Any](
-            self._cluster, self._inputs, pieces.options_of_cutting(job.options), source
-        )
-        later = {"final_output": job.options.get("final_output", output)}
-        cut = first._run(pieces.Cutting(job.plan, slots_of(job.workers)), later, place)
-        if job.workers is not None:
-            stack.callback(self._cluster.remove, name)
-        elif job.plan.steps or not isinstance(job.plan.sink, sinks.File):
-            # A folder is read in the order of its names, and records must keep that of the inputs.
-            for number, file in enumerate(files_by_input(Path(place))):
-                file.rename(f"{place}/{number:09}")
-        plan = replace(job.plan, source="table" if job.plan.source == "table" else "step")
-        options = {name: it for name, it in job.options.items() if name not in pieces.READING}
-        divided = replace(job, plan=plan, inputs=[place], options=options, has_pieces=True)
-        return divided, cut.failures
+    def _using(self, function: Any) -> Flow[T]:
+        return replace(self, _uses=(*self._uses, Use(function)))
 
     def _with(self, operation: Operation) -> Flow[Any]:
         plan = self._plan
@@ -470,7 +272,9 @@ class Flow(Generic[T]):
             *before, last = plan.steps
             last = replace(last, operations=(*last.operations, operation))
             plan = replace(plan, steps=(*before, last))
-        return replace(self, _plan=plan, _rank=_itself)
+        flow = replace(self, _plan=plan, _rank=_itself)
+        function = getattr(operation, "function", None)
+        return flow if function is None else flow._using(function)
 
     def _shuffled(self, shuffle: shuffles.Shuffle, around: Operation | None = None) -> Flow[Any]:
         plan = replace(self._plan, steps=(*self._plan.steps, Step(shuffle, around=around)))
@@ -514,7 +318,7 @@ class KeyedFlow(Generic[K, T]):
 
         The function must be associative, because subsets of the records are folded first.
         """
-        return self._flow._shuffled(shuffles.Folding(self._key, _called(function)))
+        return self._flow._using(function)._shuffled(shuffles.Folding(self._key, _called(function)))
 
     def counts(self) -> Flow[tuple[K, int]]:
         """Counts the records of each key. Produces `(key, count)` pairs."""
@@ -532,7 +336,8 @@ class KeyedFlow(Generic[K, T]):
         It returns a data frame, a list of records, one record such as a dict, or `None`. With
         `floats`, the frame has floats for decimals.
         """
-        return self.group().flat_map(partial(groups.mapped, _called(function), floats=floats))
+        mapping = groups.GroupMapping(_called(function), floats)
+        return self._flow._shuffled(groups.RowGrouping(self._key))._with(mapping)
 
     def join(self, other: KeyedFlow[K, Any], how: str = "inner") -> Flow[tuple[K, tuple[T, Any]]]:
         """Produces `(key, (record, other_record))` for all records with equal keys, in any order.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+from binascii import b2a_base64
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -15,6 +16,9 @@ from vivat.plan import Plan
 
 _FILES_MAX = 1024
 _ROWS = 256
+_LINE_ITEMS = 1000
+# A task holds a whole file in memory.
+_SLOT_BYTES_MAX = 8 << 20
 
 
 def divided(values: Any, plan: Plan, options: Mapping[str, Any]) -> dict[str, Any]:
@@ -27,6 +31,10 @@ def divided(values: Any, plan: Plan, options: Mapping[str, Any]) -> dict[str, An
     # An item that fails should take no others with it.
     if not options.get("keep_going"):
         size *= len(values) // (size * _FILES_MAX) + 1
+    return _sliced(values, size)
+
+
+def _sliced(values: Any, size: int) -> dict[str, Any]:
     starts = range(0, len(values) or 1, size)
     return {f"part-{number:07}": values[at : at + size] for number, at in enumerate(starts)}
 
@@ -66,6 +74,30 @@ def encoded(slices: Mapping[str, Any], plan: Plan, capture: randomness.Capture) 
     if shared := {generator for generator, count in users.items() if count > 1}:
         files = {name: pickled(values, shared) for name, values in slices.items()}
     return files
+
+
+def encoded_for_slots(
+    items: Sequence[Any], slots: int, capture: randomness.Capture
+) -> dict[str, bytes]:
+    """Returns the files for items that no function maps: one for each slot, if they are small."""
+    plan = Plan(source="items")
+    files = encoded(_sliced(items, -(-len(items) // max(1, slots)) or 1), plan, capture)
+    if max(map(len, files.values())) <= _SLOT_BYTES_MAX:
+        return files
+    return encoded(divided(items, plan, {}), plan, capture)
+
+
+def lines_if_small(items: Sequence[Any], bytes_max: int, lines_max: int) -> list[bytes] | None:
+    """Returns items as a task would stage them, unless that takes more than the limits."""
+    if len(items) > lines_max * _LINE_ITEMS:
+        return None
+    lines, size = [], 0
+    for batch in _sliced(items, _LINE_ITEMS).values():
+        lines.append(b2a_base64(cloudpickle.dumps(batch)))
+        size += len(lines[-1])
+        if size > bytes_max:
+            return None
+    return lines
 
 
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]

@@ -76,6 +76,29 @@ class Carrying:
         return records
 
 
+class Branching:
+    """Changes no record. It tells a task how to read each input, and what to apply to it first."""
+
+    def __init__(self, plans: dict[str, Plan]):
+        # By a folder or dataset in the paths of their inputs.
+        self.plans = plans
+
+    def __call__(self, records: Iterable[Any]) -> Iterable[Any]:
+        return records
+
+    def find(self, path: str) -> tuple[str, Plan]:
+        """Returns the plan for an input, after a name that is the same in each run."""
+        for number, (folder, plan) in enumerate(self.plans.items()):
+            if folder in path:
+                return f"{number}{path.rpartition(folder)[2]}", plan
+        raise LookupError(f"the input {path} belongs to no side of the flow")
+
+
+def untagged(joined: Iterable[Any]) -> Iterator[Any]:
+    """Takes the tags off the left records of a join."""
+    return ((key, (left, right)) for key, ((_, _, left), right) in joined)
+
+
 @dataclass(eq=False, repr=False)
 class Step:
     """A shuffle, and the operations on its output."""
@@ -107,6 +130,10 @@ class Plan:
     def segment(self, number: int) -> tuple[Operation, ...]:
         """Returns the operations that have this many shuffles before them."""
         return self.steps[number - 1].operations if number else self.operations
+
+    def branching(self) -> Branching | None:
+        """Returns how the inputs are read, if they are sides or caches."""
+        return next((one for one in self.operations if isinstance(one, Branching)), None)
 
     def names_files(self, number: int) -> bool:
         """Returns true if a segment's results are files that a function has written."""

@@ -17,6 +17,7 @@ from vivat import sinks
 from vivat.errors import Conflict
 from vivat.fingerprint import digest, file_digest, fingerprint, lasting_name
 from vivat.flow import Flow
+from vivat.flow_job import job_of
 from vivat.secret_names import merged
 from vivat.secret_values import own_values
 from vivat.written import input_of
@@ -71,13 +72,17 @@ def if_same(job: Job, key: str | None, fingerprint: str | None) -> Job:
 
 def flow_fingerprint(flow: Flow[Any], options: Mapping[str, Any]) -> str:
     """Returns the fingerprint of a flow's functions, inputs and options."""
+    if flow._branches:
+        options = merged(flow._options, options)
+        caches = [branch.staged and branch.staged.fingerprint for branch in flow._branches]
+        return fingerprint(flow._plan, (), {**options, "caches": caches}, None, own_values(options))
     if flow._sides:
         sides = [flow_fingerprint(side, options) for side in flow._sides]
         withheld = own_values(merged(flow._options, options))
         return fingerprint(
             flow._plan, (), {"sides": sides, "join": digest(flow._join)}, None, withheld
         )
-    job = flow._job(sinks.Everything(), options)
+    job = job_of(replace(flow, _options=merged(flow._options, options)), sinks.Everything())
     data = [hashlib.sha256(it).hexdigest() for it in job.data.values()]
     options = {**job.options, "data": data or None}
     python = options.pop("python", None)

@@ -39,6 +39,8 @@ class Result:
 
     # Where a later job can read the result, if it was saved.
     place = ""
+    # Whether `keep_going` has left out all inputs of a flow, or of one of its sides.
+    _has_failed_source = False
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""Passes `secret=` on to all jobs that need it. Secrets add up, where other options override."""
+"""Merges options. Secrets, params, side files and models add up, where others override."""
 
 from __future__ import annotations
 
@@ -32,8 +32,32 @@ def only_secrets(*options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def merged(earlier: Mapping[str, Any], later: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the later options over the earlier ones, with the secrets of both."""
-    return {**earlier, **later, **only_secrets(earlier, later)}
+    """Returns the later options over the earlier ones, with those of both that add up."""
+    options = {**earlier, **later, **only_secrets(earlier, later)}
+    added = by_name(later)
+    for option, values in by_name(earlier).items():
+        # A value keeps its form if nothing is added to it, because fingerprints compare that.
+        if not values.keys() <= added[option].keys():
+            both = list({**values, **added[option]}.values())
+            options[option] = both if added[option] else earlier[option]
+    return options
+
+
+def by_name(options: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    """Returns the params, side files and models, each by the name that a task knows."""
+    named = {}
+    for option in ("param", "side_file", "models"):
+        given = options.get(option) or []
+        values = given if isinstance(given, (list, tuple)) else [given]
+        named[option] = {_name_of(option, value): value for value in values}
+    return named
+
+
+def _name_of(option: str, value: Any) -> str:
+    if isinstance(value, Mapping):
+        return ",".join(map(str, value))
+    name, sign, _ = str(value).partition("=")
+    return os.path.basename(os.path.abspath(name)) if option == "side_file" and not sign else name
 
 
 def to_open(place: str, options: Mapping[str, Any]) -> dict[str, Any]:

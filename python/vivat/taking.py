@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from contextlib import ExitStack
 from dataclasses import replace
 from itertools import groupby
 from operator import itemgetter
@@ -17,32 +16,47 @@ from typing import TYPE_CHECKING, Any
 
 from vivat import sinks
 from vivat.batches import Batching
-from vivat.combining import Staging, continued
-from vivat.command import cleaning_up
+from vivat.combining import Staging, continued, with_options
+from vivat.keywords import may_share_job
+from vivat.running import call
 
 if TYPE_CHECKING:
     from vivat.flow import Flow
 
 # While nothing is found, a job runs this many inputs for each that has run: a thousand take six.
 _GROWTH = 3
+# What tasks call the first input of a cached flow.
+_FIRST_PART = "0/part-00000"
 
 
 def taken(flow: Flow[Any], number: int, options: Mapping[str, Any]) -> list[Any]:
     """Returns the first records of a flow."""
-    if flow._sides and not flow._join and not flow._plan.steps:
-        records: list[Any] = []
-        for side in flow._sides:
-            if len(records) < number:
-                # The records of a union are never typed batches.
-                whole = continued(side._with(iter), flow)
-                records += taken(whole, number - len(records), options)
-        return records
+    flow = with_options(flow, options)
+    with call(flow) as staging:
+        return _taken(staging, flow, number)
 
-    with cleaning_up(), ExitStack() as stack:
-        flow = Staging(stack, options).resolved(flow)
-        if flow._plan.steps or not flow._plan.operations or _allows_one_job(flow) or not number:
-            return _from_all_inputs(flow, number)
-        return _from_first_inputs(_lazy(flow), number)
+
+def _taken(staging: Staging, flow: Flow[Any], number: int) -> list[Any]:
+    # A key names one job.
+    if not flow._sides or flow._join or flow._plan.steps or flow._options.get("key"):
+        return _from_source(staging, staging.resolved(flow), number)
+    records: list[Any] = []
+    for side in flow._sides:
+        if len(records) >= number:
+            break
+        if flow._plan.operations:
+            if not may_share_job(side._options, flow._options):
+                side = staging.fitted(staging.resolved(side), flow)
+            # The records of a union are never typed batches.
+            side = continued(side._with(iter), flow)
+        records += _taken(staging, side, number - len(records))
+    return records
+
+
+def _from_source(staging: Staging, flow: Flow[Any], number: int) -> list[Any]:
+    if flow._plan.steps or not flow._plan.operations or _allows_one_job(flow) or not number:
+        return _from_all_inputs(staging, flow, number)
+    return _from_first_inputs(staging, _lazy(staging.split(flow)), number)
 
 
 def _allows_one_job(flow: Flow[Any]) -> bool:
@@ -51,8 +65,8 @@ def _allows_one_job(flow: Flow[Any]) -> bool:
     return bool(flow._options.get("key")) or any(path.is_fifo() for path in paths)
 
 
-def _from_all_inputs(flow: Flow[Any], number: int) -> list[Any]:
-    return list(flow._run_job(sinks.First(number), {}).values())
+def _from_all_inputs(staging: Staging, flow: Flow[Any], number: int) -> list[Any]:
+    return list(staging.run(flow, sinks.First(number)).values())
 
 
 def _lazy(flow: Flow[Any]) -> Flow[Any]:
@@ -63,13 +77,13 @@ def _lazy(flow: Flow[Any]) -> Flow[Any]:
     return replace(flow, _plan=plan, _options={**flow._options, "divide": False})
 
 
-def _from_first_inputs(flow: Flow[Any], number: int) -> list[Any]:
+def _from_first_inputs(staging: Staging, flow: Flow[Any], number: int) -> list[Any]:
     records: list[Any] = []
     done = 0
-    names = list(flow._slices(flow._options))
+    names = list(flow._slices())
     if not names:
         # Only a job knows the inputs. It also runs the first, if we can tell that one's name.
-        listed = _run(flow, number, [sinks.FIRST_SPLIT, flow._inputs[0]])
+        listed = _run(staging, flow, number, [sinks.FIRST_SPLIT, *flow._inputs[:1], _FIRST_PART])
         names = [name for name, _ in listed]
         if listed and listed[0][1] is not None:
             records, done = listed[0][1], 1
@@ -77,10 +91,10 @@ def _from_first_inputs(flow: Flow[Any], number: int) -> list[Any]:
     while len(records) < number and done < len(names):
         missing = number - len(records)
         chosen = names[done : done + _input_count(flow, done, len(records), missing)]
-        made = dict(_run(flow, missing, chosen))
+        made = dict(_run(staging, flow, missing, chosen))
         if flow._inputs and made.keys() != set(names) and not flow._options.get("keep_going"):
             # The input has changed between the jobs, or was split in another way.
-            return _from_all_inputs(flow, number)
+            return _from_all_inputs(staging, flow, number)
         records += [record for name in chosen for record in made.get(name) or ()]
         done += len(chosen)
     return records[:number]
@@ -93,14 +107,16 @@ def _input_count(flow: Flow[Any], done: int, found: int, missing: int) -> int:
         return max(done // 2, -(-missing * done // found))
     if done:
         return done * _GROWTH
-    if slices := flow._slices(flow._options):
+    if slices := flow._slices():
         return -(-missing // max(1, *map(len, slices.values())))
     return missing if flow._plan.source == "blobs" else 1
 
 
-def _run(flow: Flow[Any], number: int, chosen: list[str]) -> list[tuple[str, list[Any] | None]]:
+def _run(
+    staging: Staging, flow: Flow[Any], number: int, chosen: list[str]
+) -> list[tuple[str, list[Any] | None]]:
     """Returns the inputs in their order, each with its first records if it was chosen."""
-    listed = flow._run_job(sinks.FirstOfChosen(number, chosen), {}).values()
+    listed = staging.run(flow, sinks.FirstOfChosen(number, chosen)).values()
     names = set(chosen)
     return [
         (name, [record for _, records in group for record in records] if name in names else None)
