@@ -23,6 +23,7 @@ EDGES: dict[Any, list[Any]] = {
     pa.string(): ["", "NA", "Köln\n"],
     pa.binary(): [b"", b"\xff\0"],
     pa.binary(2): [b"ab", b"\0\0"],
+    pa.list_(pa.float32(), 2): [[0.1, 1.0], [2.0, None]],
     pa.uuid(): [bytes(range(16))],
     pa.date32(): [date.min, date(2024, 2, 29), date.max],
     pa.time32("ms"): [1, 86_399_999],

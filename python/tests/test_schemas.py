@@ -31,7 +31,8 @@ from vivat.task import Task
 from vivat.tracebacks import Reading
 
 FIRST_SEED = int(os.environ.get("VIVAT_FIRST_SEED", "0"))
-SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("VIVAT_SEEDS", "1")))
+LATER_SEEDS = range(FIRST_SEED + 1, FIRST_SEED + int(os.environ.get("VIVAT_SEEDS", "1")))
+SEEDS = [FIRST_SEED, *(pytest.param(seed, marks=pytest.mark.slow) for seed in LATER_SEEDS)]
 ROWS = Flow[Any](vivat.Cluster(), (), {}, Plan(source="table"))
 
 

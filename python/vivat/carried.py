@@ -75,7 +75,7 @@ class Scope:
             yield made[0]
 
 
-def encoded(columns: Mapping[str, Column]) -> bytes:
+def encoded(columns: dict[str, Column]) -> bytes:
     """Returns a schema as it travels."""
     # Later versions of the format write equal values differently if they are shared.
     return zlib.compress(marshal.dumps(columns, 2))

@@ -186,6 +186,7 @@ def _converted(
         if type is not None and contains(type, is_extension):
             # Arrow builds no extension within another type.
             array = pyarrow.array(_with_bytes(values), storage_of(type)).cast(type)
+            array.validate()
         else:
             array = pyarrow.array(values, type)
     except REFUSALS as error:
@@ -238,10 +239,11 @@ def as_records(column: pyarrow.Array) -> pyarrow.Array:
     if type == column.type:
         return column
     with suppress(*REFUSALS):
-        try:
-            return column.cast(type)
-        except pyarrow.ArrowNotImplementedError:
-            return exact("", column.to_pylist(), type)
+        # Arrow's cast gives nested columns of the null type a wrong length.
+        if not contains(type, types.is_null):
+            with suppress(pyarrow.ArrowNotImplementedError):
+                return column.cast(type)
+        return exact("", column.to_pylist(), type)
     return column
 
 
