@@ -14,6 +14,7 @@ import traceback
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from itertools import takewhile
 from pathlib import Path
 from threading import Thread, current_thread, main_thread
@@ -30,8 +31,13 @@ _CLEANING_SECONDS = 10
 _MACOS_BOOT = ("/usr/sbin/sysctl", "-n", "kern.bootsessionuuid")
 # The exit code of a job that is done, but has left out inputs.
 _INPUTS_FAILED = 8
+_NAMED_MAX = 10
+_holds_failed_inputs = ContextVar("holds_failed_inputs", default=False)
 # Keywords that are not flags.
 _KEYWORDS = ("columns", "divide", "models", "progress", "python", "requirements")
+
+# What every command gets. The last one ends a job without a cluster if this process is killed.
+_VARIABLES = {"NO_COLOR": "1", "VIVAT_PROGRESS": "json", "VIVAT_END_WITH_SCRIPT": "1"}
 
 # A callback for job updates, in the form that `vivat job watch -o ndjson` prints it.
 Changes = Callable[[Mapping[str, Any]], None]
@@ -107,8 +113,13 @@ class Command:
         if process.returncode:
             error = _error(process.returncode, said, b"".join(printed))
             if process.returncode != _INPUTS_FAILED or error.code == "all-inputs-failed":
-                raise self._in_python(error, words) if isinstance(error, UsageError) else error
-            warnings.warn(error.message, InputsFailed, stacklevel=user_depth())
+                try:
+                    raise self._in_python(error, words) if isinstance(error, UsageError) else error
+                finally:
+                    # A cycle through this frame would keep the callers' caches on the disk.
+                    del error
+            if not _holds_failed_inputs.get():
+                warnings.warn(error.message, InputsFailed, stacklevel=user_depth())
         return b"".join(printed)
 
     def _in_python(self, error: UsageError, words: Sequence[str]) -> UsageError:
@@ -132,7 +143,7 @@ class Command:
             stderr=subprocess.PIPE,
             # An interrupt reaches the command once, through `_end`.
             start_new_session=True,
-            env={**os.environ, **self._variables, "NO_COLOR": "1", "VIVAT_PROGRESS": "json"},
+            env={**os.environ, **self._variables, **_VARIABLES},
         )
         with cleaning_up(), process:
             try:
@@ -161,6 +172,25 @@ def cleaning_up() -> Iterator[None]:
     finally:
         for number in unhandled if current_thread() is main_thread() else ():
             signal.signal(number, signal.SIG_DFL)
+
+
+@contextmanager
+def holding_failed_inputs() -> Iterator[None]:
+    """Leaves the warning of failed inputs to the caller, who knows better names for them."""
+    token = _holds_failed_inputs.set(True)
+    try:
+        yield
+    finally:
+        _holds_failed_inputs.reset(token)
+
+
+def warn_of_failed_inputs(failures: Sequence[Mapping[str, Any]], total: int) -> None:
+    """Issues that warning."""
+    lines = [f"{len(failures)} of {total} inputs failed, and the result lacks them"]
+    lines += [f"  {failure['input']}: {failure['cause']}" for failure in failures[:_NAMED_MAX]]
+    if len(failures) > _NAMED_MAX:
+        lines.append(f"  and {len(failures) - _NAMED_MAX} more")
+    warnings.warn("\n".join(lines), InputsFailed, stacklevel=user_depth())
 
 
 def warn_of_remarks(job: Mapping[str, Any]) -> None:
