@@ -22,6 +22,7 @@ mod fields;
 mod frames;
 mod idle;
 mod key;
+mod key_counts;
 mod launcher;
 mod left_files;
 mod lines;
@@ -70,6 +71,7 @@ pub use each::{
     BatchReader, COMMAND, ENTRY as EACH_ENTRY, ReadBatches, STDOUT, add_file_versions,
     check_leaves_results, foreign_placeholders, is_served, uses_out,
 };
+pub use environment::{ENVIRONMENT_FOLDER, HAS_PACKAGES};
 pub use mask::Mask;
 pub use notice::Notice;
 pub use oracle::{run_alone, set_oracle_secrets};

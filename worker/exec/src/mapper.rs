@@ -9,6 +9,7 @@ use super::child::{Child, Start};
 use super::combine::Gathered;
 use super::environment;
 use super::key::{self, Shape};
+use super::key_counts::{self, KeyCounts};
 use super::settings::{Files, Role, Settings};
 use super::setup::work_dir;
 use super::workdir::WorkDir;
@@ -38,6 +39,8 @@ struct Printed<'t> {
     context: &'t MapContext<'t>,
     shape: Shape,
     gathered: Gathered,
+    /// `None` unless the job has asked for it.
+    counts: Option<KeyCounts>,
     key: Vec<u8>,
     /// Number of lines so far, if lines keep their order.
     place: u64,
@@ -68,6 +71,10 @@ impl<'t> MapSide<'t> {
                 context,
                 shape,
                 gathered: Gathered::default(),
+                counts: settings
+                    .environment
+                    .contains_key(key_counts::WANTED)
+                    .then(KeyCounts::default),
                 key: Vec::new(),
                 place: 0,
                 directory,
@@ -218,6 +225,9 @@ impl<'t> Printed<'t> {
         if role == Role::Mapper && is_framed(self.settings, self.context) {
             environment.insert(environment::FRAMES.to_owned(), b"1".to_vec());
         }
+        if role == Role::Mapper && self.counts.is_some() {
+            environment.insert(key_counts::OFFERED.to_owned(), b"1".to_vec());
+        }
         let mut command = Child::start(Start {
             settings: self.settings,
             role,
@@ -244,6 +254,14 @@ impl<'t> Printed<'t> {
         line: &[u8],
         emit: &mut E,
     ) -> Result<(), ProgramError> {
+        if let Some(counts) = &mut self.counts
+            && counts.add(line)
+        {
+            if counts.is_full() {
+                self.emit_counts(emit)?;
+            }
+            return Ok(());
+        }
         // Without a reducer the combiner is skipped, because it could drop output.
         if self.settings.has(Role::Combiner) && self.shape != Shape::InOrder {
             self.gathered.push(line, self.settings.key_fields);
@@ -284,6 +302,14 @@ impl<'t> Printed<'t> {
         if emit.has_failed() {
             // The engine has a better error message, and reports that instead.
             return Err(ProgramError::new("what the mapper printed cannot be kept"));
+        }
+        Ok(())
+    }
+
+    fn emit_counts<E: Emit<Vec<u8>, Vec<u8>>>(&mut self, emit: &mut E) -> Result<(), ProgramError> {
+        let lines = self.counts.as_mut().map(KeyCounts::drain);
+        for line in lines.unwrap_or_default() {
+            self.emit(&line, emit)?;
         }
         Ok(())
     }
@@ -360,6 +386,7 @@ impl Mapper<Vec<u8>, Vec<u8>> for MapSide<'_> {
         if let Some(command) = self.command.take() {
             command.finish(&mut |line| printed.line(line, emit))?;
         }
+        printed.emit_counts(emit)?;
         printed.combine(emit)?;
         printed.directory.tell_left_file(
             self.settings,
