@@ -8,11 +8,12 @@ import re
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Callable, Union
 
+from vivat import early_checks, listing
+from vivat.combining import with_options
 from vivat.command import (
     Changes,
     Command,
@@ -39,6 +40,7 @@ from vivat.result_inputs import (
     with_access,
 )
 from vivat.saved import Saved, suffix_of
+from vivat.scratch import Places
 from vivat.secret_names import merged, only_secrets, to_open
 from vivat.written import KINDS, Parquet, Table, input_of
 
@@ -60,12 +62,23 @@ class Cluster:
         *,
         identity: Name | None = None,
         context: str | None = None,
+        requirements: Name | Iterable[Name] | None = None,
     ):
         self.address = address
         self.identity = identity
         flags = {"cluster": address, "identity": identity, "context": context}
         self._flags = words_of(flags)
         self._command = Command(self._flags)
+
+        if requirements is not None and not isinstance(requirements, (str, os.PathLike)):
+            requirements = list(requirements)
+        self.requirements = requirements
+        # Each job reads the files again, perhaps after the script has changed its directory.
+        self._requirements_base = Path.cwd() if requirements else Path()
+        if requirements:
+            from vivat.requirements import read
+
+            read(requirements)
 
     def __repr__(self) -> str:
         return f"<vivat.Cluster {' '.join(self._flags) or 'by VIVAT_CLUSTER, or none'}>"
@@ -264,6 +277,9 @@ class Cluster:
                 # The command reads no table, so their flows need not run again.
                 tables = dict.fromkeys(tables, NO_INPUT)
 
+        if kept and any(isinstance(table, Flow) for table in tables.values()):
+            early_checks.check_table(self, options)
+
         def run(places: Mapping[str, str]) -> Any:
             words = [f"--table={name}={place}" for name, place in places.items()]
             words += words_of(options)
@@ -274,8 +290,10 @@ class Cluster:
             folder, places = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-")), {}
             for number, (name, table) in enumerate(tables.items()):
                 if isinstance(table, Flow):
-                    flow = replace(table, _options=merged(table._options, named))
+                    flow = with_options(table, named)
                     table = self._saved(flow, f"{folder}/{number}", stack, kept)
+                    if kept:
+                        early_checks.guard_table(self, options, table)
                 places[name] = input_of(table, Path(folder, f"{number}.parquet"))
             return queried(places, folder, run, options.get("parts_format") == "delta")
 
@@ -290,10 +308,8 @@ class Cluster:
         """Runs a flow for a query that writes `output`. In a cluster, the rows stay there."""
         if flow._cluster is not self or self.live_workers() is None:
             return flow.save(folder, "parquet", columns=columns, final_output=output)
-        name = f"flow-{secrets.token_hex(8)}"
-        saved = flow.save(f"vivat://{name}", "parquet", columns=columns, final_output=output)
-        stack.callback(self.remove, name)
-        return saved
+        with Places(self, stack).add("flow").writing() as place:
+            return flow.save(place, "parquet", columns=columns, final_output=output)
 
     def files(
         self,
@@ -475,6 +491,9 @@ class Cluster:
 
     def live_workers(self) -> list[dict[str, Any]] | None:
         """Returns descriptions of the connected workers, or `None` if no cluster is configured."""
+        return listing.workers_of(self, self._list_live_workers)
+
+    def _list_live_workers(self) -> list[dict[str, Any]] | None:
         try:
             workers = self.workers()
         except UsageError:
@@ -508,13 +527,16 @@ def connect(
     *,
     identity: Name | None = None,
     context: str | None = None,
+    requirements: Name | Iterable[Name] | None = None,
 ) -> Cluster:
     """Returns the cluster at `HOST:PORT[,HOST:PORT...]`, and checks that it answers.
 
     Without an address, it uses the cluster named by `VIVAT_CLUSTER` or the config file. `identity`
-    is the file that identifies you to a secured cluster.
+    is the file that identifies you to a secured cluster. `requirements` are the packages of all
+    Python jobs that name none: a list, a requirements or lock file, a `pyproject.toml`, or the
+    folder of a project.
     """
-    cluster = Cluster(address, identity=identity, context=context)
+    cluster = Cluster(address, identity=identity, context=context, requirements=requirements)
     cluster.status()
     return cluster
 

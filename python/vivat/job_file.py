@@ -21,10 +21,12 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import TYPE_CHECKING, Any
 
-from vivat import shuffles, side_files, sinks
+from vivat import key_counts, shuffles, side_files, sinks
 from vivat.command import cleaning_up, this_host, word_of
 from vivat.errors import usage
+from vivat.groups import GroupMapping
 from vivat.job import FINGERPRINT
+from vivat.joining import Lookup
 from vivat.plan import Plan
 from vivat.randomness import Capture
 from vivat.secret_values import check_contents, own_values
@@ -34,6 +36,9 @@ if TYPE_CHECKING:
 
 # Up to this input size, one reducer merges all counts. A second would not repay its startup time.
 _SMALL_BYTES = 4 << 20
+# The reducers of such a small job if it uses a cache, as the rounds of a loop do. Each starts an
+# interpreter, and its part starts another in the next round.
+_LOOP_REDUCERS = 2
 # Lets a task read several small files. It is an environment variable, because workers of earlier
 # releases refuse parameters that they do not know.
 _READS_FRAMES = "env.VIVAT_READS_FRAMES"
@@ -65,9 +70,15 @@ class JobFile:
     capture: Capture
     # Whether the inputs are what `divide=True` has made.
     has_pieces: bool = False
+    # Whether the job reads or writes the records of `cache()`.
+    uses_cache: bool = False
+    # The size of the inputs, if earlier jobs have staged them.
+    staged_bytes: int | None = None
     _side_files: side_files.SideFiles = field(default_factory=side_files.SideFiles)
 
     def __post_init__(self) -> None:
+        if self.options.get("requirements") is None and self.cluster.requirements:
+            self.options = {**self.options, "requirements": self.cluster.requirements}
         if self.options.get("skip_bad_records") and self.plan.source != "rows":
             raise usage(
                 "skip_bad_records skips only rows that cannot be read, and no exceptions",
@@ -143,6 +154,8 @@ class JobFile:
             shared.mkdir()
         parameters = self._parameters(fingerprint)
         settings = self._task_settings(key, shared, is_near, parameters.get("network") == "true")
+        installer = shared / "requirements.zip"
+        settings.update(self._pack_packages(installer, is_near and python == sys.executable))
         packed = pack(
             self.plan, self.capture, settings, parameters["env.PYTHONHASHSEED"], self.withheld
         )
@@ -152,11 +165,8 @@ class JobFile:
         files[0].touch(0o600 if shared == directory else 0o644)
         files[0].write_bytes(packed)
         if self.options.get("requirements"):
-            from vivat import requirements
-
-            files.append(shared / "requirements.zip")
-            requirements.pack(self.options["requirements"], files[-1])
-            parameters.setdefault("setup", json.dumps([python, files[-1].name]))
+            files.append(installer)
+            parameters.setdefault("setup", json.dumps([python, installer.name]))
             parameters["env.VIVAT_REQUIREMENTS"] = "1"
         text = ['name = "python"', f"input = {_toml(self._inputs(shared))}"]
         text += [*self._settings(workers is None), "[side-files]"]
@@ -169,6 +179,27 @@ class JobFile:
         file.touch(0o600)
         file.write_text("\n".join(text) + "\n", encoding="utf-8")
         return str(file)
+
+    def _pack_packages(self, installer: Path, is_own_python: bool) -> dict[str, Any]:
+        """Writes the installer if there are requirements. Returns what tasks compare with."""
+        named, names = self.options.get("requirements"), []
+        if is_own_python and not named:
+            return {}
+        from vivat.package_versions import own_versions
+
+        if named:
+            from vivat.job_packages import pack
+
+            base = self.cluster._requirements_base if named is self.cluster.requirements else Path()
+            names = pack(
+                named,
+                base,
+                self.plan,
+                installer,
+                is_own_python=is_own_python,
+                withheld=self.withheld,
+            )
+        return {"versions": (own_versions(), names)}
 
     def _parameters(self, fingerprint: str | None) -> dict[str, Any]:
         parameters: dict[str, Any] = {"env.PYTHONHASHSEED": "0"}
@@ -200,10 +231,13 @@ class JobFile:
         if not self.data:
             return self.inputs
         folder = directory / self.plan.source
-        folder.mkdir()
+        # The items of each branch have a folder, which is among the inputs.
+        folders = {os.path.dirname(name) for name in self.data}
+        for name in folders:
+            (folder / name).mkdir(parents=True)
         for name, data in self.data.items():
             (folder / name).write_bytes(data)
-        return [str(folder)]
+        return [str(folder / name) if name in folders else name for name in self.inputs or [""]]
 
     def _settings(self, is_embedded: bool) -> Iterator[str]:
         """Yields the defaults of this job. The user's options override them."""
@@ -221,8 +255,22 @@ class JobFile:
         if is_embedded:
             # There is only one worker, so a retry would not help.
             yield "max-attempts = 1"
+        is_round = self.uses_cache or self.staged_bytes is not None
         if self._only_counts() and not self.data and _are_small(self.inputs):
             yield "reducers = 1"
+        elif is_round and self.plan.steps and not self._is_saved() and self._is_small():
+            yield f"reducers = {_LOOP_REDUCERS}"
+
+    def _is_saved(self) -> bool:
+        """Returns true if the user sees the files that the last tasks write."""
+        return isinstance(self.plan.sink, (sinks.File, sinks.Text))
+
+    def _is_small(self) -> bool:
+        if self.staged_bytes is not None:
+            return self.staged_bytes <= _SMALL_BYTES
+        if self.data:
+            return sum(map(len, self.data.values())) <= _SMALL_BYTES
+        return _are_small(self.inputs)
 
     def _only_counts(self) -> bool:
         """Returns true if the reduces only count. User functions there might need all cores."""
@@ -256,19 +304,36 @@ class JobFile:
                     mapper[_READS_FRAMES] = "1"
                 if self.options.get("skip_bad_records"):
                     mapper[_READS_ROWS] = "1"
+                if self.plan.steps and isinstance(self.plan.steps[0].shuffle, shuffles.Counting):
+                    mapper[key_counts.WANTED] = "1"
         if mapper:
             yield "exec", mapper
+
+    def _is_warm(self, segment: int) -> bool:
+        """Returns true if a slot keeps its process for all tasks of a served segment."""
+        plan = self.plan
+        # Importing pyarrow takes as long as converting a million rows.
+        if plan.is_warm(segment) or (not segment and plan.source == "table"):
+            return True
+        # Importing pandas takes even longer.
+        if any(isinstance(operation, GroupMapping) for operation in plan.segment(segment)):
+            return isinstance(plan.sink, sinks.File)
+        # A warm step has more tasks, so it would save more parts.
+        if segment == len(plan.steps) and self._is_saved():
+            return False
+        if not segment and plan.branching() and not isinstance(plan.sink, sinks.Between):
+            return True
+        # Each process of a lookup loads the whole right side.
+        return self.uses_cache or any(isinstance(it, Lookup) for it in plan.segment(segment))
 
     def _serving(self, segment: int) -> dict[str, Any]:
         from vivat.fingerprint import fingerprint
 
         plan = self.plan
         serves = "bytes" if segment or self.has_pieces else _SERVED.get(plan.source, "records")
-        # Importing pyarrow takes as long as converting a million rows.
-        is_warm = plan.is_warm(segment) or (not segment and plan.source == "table")
         # No record moves while a function converts a film.
         timeout = "24h" if plan.names_files(segment) else "10m"
-        own = {"serves": serves, "warm": is_warm, "timeout": timeout}
+        own = {"serves": serves, "warm": self._is_warm(segment), "timeout": timeout}
         if segment in self.needs:
             own["task.needs"] = word_of(self.needs[segment])
         # Such files are in another place each time.

@@ -36,7 +36,8 @@ def call(flow: Flow[Any], output: str | None = None) -> Iterator[Staging]:
 
     # `reuse` keeps what was drawn before.
     flows = [] if flow._options.get("reuse") else with_sides(flow)
-    with cleaning_up(), listing.shared(), ExitStack() as stack:
+    reads_cache = any(branch.staged for one in with_sides(flow) for branch in one._branches)
+    with cleaning_up(), listing.shared(is_next_round=reads_cache), ExitStack() as stack:
         _check(flow, output)
         with uses.counting(use for one in flows for use in one._uses):
             yield Staging(Places(flow._cluster, stack), output, guard)

@@ -14,7 +14,7 @@ import sys
 from collections.abc import Iterable
 from typing import IO, Callable
 
-from vivat import counters, heartbeat, loading, randomness, reports
+from vivat import counters, heartbeat, loading, randomness, reports, version_remarks
 from vivat.ending import leave
 from vivat.task import Task
 from vivat.tracebacks import Reading, tell
@@ -36,6 +36,7 @@ def main(content: Callable[[str], bytes], finish: Callable[[], None]) -> None:
         left_files = reports.LeftFiles(own)
         _place(own, content)
         settings = marshal.loads(content("settings"))
+        version_remarks.start(settings)
         if settings.get("links") or settings.get("models"):
             from vivat import side_files
 
@@ -58,12 +59,14 @@ def main(content: Callable[[str], bytes], finish: Callable[[], None]) -> None:
                     reports.name_input(known)
                 yield from Task(plan, reading, data, name).serve(step, known)
                 left_files.report()
+                version_remarks.count()
 
             names_files = plan.names_files(step)
             serve(source, out, run, lambda error: tell(error, reading, origins), names_files)
         else:
             out.writelines(getattr(Task(plan, reading, source), role)(step))
             left_files.report()
+            version_remarks.count()
     except BaseException as error:
         if os.getpid() != this:
             # A function forked, and this is the child exiting. It must not write the task's output.
@@ -124,4 +127,7 @@ def _place(names: Iterable[str], content: Callable[[str], bytes]) -> None:
         packages = os.path.realpath("environment")
         sys.path.insert(1, packages)
         site.addsitedir(packages)
+        # Functions may start the programs of their packages.
+        for name, folder in (("PATH", f"{packages}/bin"), ("PYTHONPATH", packages)):
+            os.environ[name] = os.pathsep.join(filter(None, [folder, os.environ.get(name)]))
     sys.path.insert(0, os.getcwd())
