@@ -8,11 +8,13 @@ Each script has the fastest form that we found for the right answer on the gener
 rely on that input: words are split at single blanks, and types of columns may be declared.
 """
 
+import os
 import sys
 import time
 
 # As many as the cores of the machine for which the goals are set.
 THREADS = 2
+LOOPBACK = "127.0.0.1"
 
 
 def run(main, *session):
@@ -33,9 +35,12 @@ def duckdb(main):
 def spark_session():
     from pyspark.sql import SparkSession
 
+    os.environ.update(SPARK_LOCAL_IP=LOOPBACK, PYSPARK_PYTHON=sys.executable)
     session = (
         SparkSession.builder.master(f"local[{THREADS}]")
         .config("spark.ui.enabled", "false")
+        .config("spark.driver.bindAddress", LOOPBACK)
+        .config("spark.driver.host", LOOPBACK)
         .config("spark.sql.shuffle.partitions", 4)
         .config("spark.driver.memory", "4g")
         .getOrCreate()
@@ -53,7 +58,10 @@ def spark(main):
 def dask(main):
     from distributed import Client, LocalCluster
 
-    with LocalCluster(n_workers=THREADS, threads_per_worker=1, dashboard_address=None) as cluster:
+    # Even without a dashboard, the scheduler serves HTTP, by default on all interfaces.
+    scheduler = {"dashboard": False, "dashboard_address": f"{LOOPBACK}:0"}
+    workers = {"n_workers": THREADS, "threads_per_worker": 1}
+    with LocalCluster(host=LOOPBACK, scheduler_kwargs=scheduler, **workers) as cluster:
         with Client(cluster) as client:
             client.submit(int, 1).result()
             run(main, client)

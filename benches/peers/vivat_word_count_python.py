@@ -1,12 +1,12 @@
 import os
 
 import peer
-import vivat
+from vivat import files
 
 
 def main(inputs, output):
     # Without a cluster: what the module starts for the job is part of its time and memory.
-    vivat.files(inputs).flat_map(str.split).counts().save(output)
+    files(inputs).flat_map(str.split).counts().save(output, reducers=peer.THREADS)
 
 
 # It would use all cores, and the others have as many threads as this.
