@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import shutil
 import uuid
 import warnings
 from operator import itemgetter
@@ -28,6 +29,19 @@ def test_halves_of_a_cached_split_do_not_overlap(tmp_path: Path) -> None:
         assert sorted(halves.map(first).collect()) == list(range(40))
     del drawn, halves
     wait_until(lambda: not any((tmp_path / "temporary").glob("vivat-cache-*")), "the removal")
+
+
+def test_cache_that_was_removed_is_no_empty_side(tmp_path: Path) -> None:
+    cached = vivat.items([1]).cache()
+    (folder,) = (tmp_path / "temporary").glob("vivat-cache-*")
+    shutil.rmtree(folder)
+    with pytest.raises(vivat.NotFound, match="were removed"):
+        vivat.items([1]).key_by(abs).join(cached.key_by(abs)).collect()
+
+
+def test_source_with_reuse_is_refused_before_it_is_cached() -> None:
+    with pytest.raises(vivat.UsageError, match="reuse"):
+        vivat.items([1], reuse=True).cache()
 
 
 @pytest.mark.slow
@@ -67,9 +81,17 @@ def test_only_the_second_use_of_a_random_flow_warns() -> None:
         (text,) = use(flow)
         assert "coin" in text and "cache()" in text
 
+    flow = base.filter(coin)
+    with pytest.raises(KeyError), running.call(flow):
+        raise KeyError
+    assert not use(flow)
+    with running.call(flow := base.filter(coin)):
+        assert use(flow)
+
 
 def test_functions_are_random_unless_they_choose_their_seed() -> None:
     dice = numpy.random.default_rng(1)
+    by_name, steps = {"a": dice}, [abs, random.expovariate]
 
     def imports(_: Any) -> float:
         from random import gauss
@@ -80,6 +102,8 @@ def test_functions_are_random_unless_they_choose_their_seed() -> None:
         random.choice,
         lambda n: [imports(one) for one in n],
         lambda _: dice.normal(),
+        lambda name: by_name[name].normal(),
+        lambda n: [step(n) for step in steps],
         lambda _: numpy.random.rand(),
         lambda _: numpy.random.default_rng().random(),
         lambda _: uuid.uuid4(),

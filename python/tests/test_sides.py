@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import subprocess
 import sys
 from operator import itemgetter
@@ -50,8 +51,10 @@ def test_params_and_side_files_add_up_by_name() -> None:
 
 def test_mistakes_are_found_before_a_side_runs() -> None:
     flow = failing_union()
-    with pytest.raises(vivat.Conflict, match="no manifest"):
+    with pytest.raises(vivat.Conflict, match="no result"):
         flow.save("in", "jsonl", overwrite=True)
+    with pytest.raises(vivat.JobFailed, match="cannot write"):
+        flow.save("in/a.txt/out")
     with pytest.raises(vivat.NotFound, match="missing"):
         flow.union(vivat.files("missing*")).count()
     with pytest.raises(vivat.UsageError, match="reuse"):
@@ -81,6 +84,54 @@ def test_side_that_fails_whole_leaves_the_result(table: dict[str, Any]) -> None:
         rows.save("out", overwrite=True, keep_going=True, **table)
     assert raised.value.code == "all-inputs-failed"
     assert saved.records() == good.records()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("format", [None, "jsonl"])
+def test_left_side_that_fails_whole_leaves_a_dataset(format: Any, cluster: vivat.Cluster) -> None:
+    def save(function: Any) -> Any:
+        left = cluster.files("in/a.txt", keep_going=True, reducers=1).map(function)
+        keys = left.key_by(abs).join(cluster.items([1]).key_by(abs)).map(itemgetter(0))
+        return (keys.distinct() if format else keys).save("vivat://sides", format, overwrite=True)
+
+    saved = save(int)
+    with pytest.warns(vivat.InputsFailed), pytest.raises(vivat.JobFailed, match="stays as it is"):
+        save(lambda _: 1 / 0)
+    assert list(saved.lines()) == ["1"]
+    cluster.remove("sides")
+
+
+def test_taken_output_is_refused_without_a_job(cluster: vivat.Cluster) -> None:
+    before = [job["job_id"] for job in cluster.jobs(limit=1)]
+    with pytest.raises(vivat.Conflict, match="output exists"):
+        cluster.files("in").union(cluster.items([1])).save("in")
+    assert [job["job_id"] for job in cluster.jobs(limit=1)] == before
+
+
+@pytest.mark.slow
+def test_list_that_fails_whole_deletes_no_rows() -> None:
+    table = vivat.write_sql("select unnest([1, 2]) as n", "out", "delta")
+    kept = vivat.items([1], keep_going=True).map(lambda _: 1 / 0).union(vivat.items([{"n": 2}]))
+    statement = "delete from 'out' where n not in (select n from kept)"
+    with pytest.warns(vivat.InputsFailed), pytest.raises(vivat.JobFailed, match="stays as it is"):
+        vivat.execute(statement, tables={"kept": kept})
+    assert len(table.records()) == 2
+
+
+@pytest.mark.slow
+def test_seeded_union_of_files_draws_what_release_0_5_drew() -> None:
+    side = vivat.files("in/a.txt", reducers=1)
+    random.seed(1)
+    drawn = side.union(side).map(lambda _: random.random()).collect()
+    assert drawn == [0.4966309151473197, 0.9845915473202718]
+
+
+@pytest.mark.slow
+def test_collected_union_keeps_going_without_more_jobs(cluster: vivat.Cluster) -> None:
+    both = cluster.files("in").map(int).union(cluster.files("in/b.txt").map(int))
+    with pytest.warns(vivat.InputsFailed, match="in/b.txt"):
+        assert both.map(lambda n: 6 // n).collect(keep_going=True, name="lenient") == [6, 2]
+    assert [job["name"] for job in cluster.jobs(limit=9)].count("lenient") == 3
 
 
 def test_keywords_stay_with_their_side_until_the_join() -> None:

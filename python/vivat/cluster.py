@@ -292,8 +292,7 @@ class Cluster:
                 if isinstance(table, Flow):
                     flow = with_options(table, named)
                     table = self._saved(flow, f"{folder}/{number}", stack, kept)
-                    if kept:
-                        early_checks.guard_table(self, options, table)
+                    early_checks.guard_table(self, options, table)
                 places[name] = input_of(table, Path(folder, f"{number}.parquet"))
             return queried(places, folder, run, options.get("parts_format") == "delta")
 

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache, partial
+from itertools import islice
 from operator import itemgetter
 from types import BuiltinMethodType, CodeType, FunctionType, MethodType, ModuleType
 from typing import Any
@@ -28,6 +29,7 @@ _DRAWING = {
 _UNSEEDED = ("Random", "RandomState", "SystemRandom", "default_rng")
 # A warning is not worth a longer search.
 _SEARCHED_MAX = 2000
+_MEMBERS_MAX = 100
 
 
 def only_selects(key_of: Any) -> bool:
@@ -84,6 +86,9 @@ def _parts(thing: Any) -> Iterator[Any]:
     elif isinstance(thing, type):
         if _is_of_user(thing.__module__):
             yield from (*vars(thing).values(), *thing.__bases__)
+    elif type(thing) in (dict, list, tuple):
+        members = islice(thing.values() if type(thing) is dict else thing, _MEMBERS_MAX)
+        yield from (member for member in members if callable(member) or is_generator(member))
     elif _is_of_user(type(thing).__module__):
         yield from (type(thing), *getattr(thing, "__dict__", {}).values())
 

@@ -36,6 +36,8 @@ if TYPE_CHECKING:
 # A right side within both limits is looked up. A line has up to a thousand records.
 LOOKUP_BYTES_MAX = 32 << 20
 _LOOKUP_LINES_MAX = 1024
+# These sinks call no function, and take any record.
+_PLAIN_SINKS = (sinks.Everything, sinks.Number, sinks.First)
 _NOT_BY_INPUT = (
     "keep_going leaves out inputs, and records forget theirs in a shuffle, or in a cache() without "
     "keep_going; catch the exception in the function"
@@ -104,13 +106,15 @@ class Staging:
     guard: Callable[[Report], None] = lambda _: None
     reports: dict[str, Report] = field(default_factory=dict)
 
-    def resolved(self, flow: Flow[Any], writes_files: bool = False) -> Flow[Any]:
-        """Returns a flow without sides that gives the same records."""
-        names_files = writes_files and not flow._plan.steps
+    def resolved(self, flow: Flow[Any], sink: sinks.Sink | None = None) -> Flow[Any]:
+        """Returns a flow without sides that gives the same records, perhaps to a call's sink."""
+        # After a shuffle, the sink does not depend on the inputs.
+        sink = None if flow._plan.steps else sink
         if flow._join:
-            return continued(self._joined(flow, flow._join, names_files), flow)
+            files = sink if isinstance(sink, sinks.File) else None
+            return continued(self._joined(flow, flow._join, files), flow)
         if flow._sides:
-            return self._united(flow, [self.resolved(side) for side in flow._sides], names_files)
+            return self._united(flow, [self.resolved(side) for side in flow._sides], sink)
         if not flow._branches:
             return _without_empty_inputs(flow)
         for branch in flow._branches:
@@ -122,6 +126,10 @@ class Staging:
     def fitted(self, side: Flow[Any], flow: Flow[Any]) -> Flow[Any]:
         """Returns a resolved side so that the functions of `flow` may follow in its job."""
         return side if _fits(side, flow) else _reading(flow, self.stage(side))
+
+    def finished(self, flow: Flow[Any]) -> Flow[Any]:
+        """Runs all functions of a resolved flow, and returns a flow that copies the records."""
+        return _strict(_reading(flow, self.stage(flow)))
 
     def split(self, flow: Flow[Any]) -> Flow[Any]:
         """Returns a resolved flow with a file for each input that `keep_going` may leave out."""
@@ -140,8 +148,7 @@ class Staging:
         """Runs the job of a resolved flow. Its failures name the user's inputs."""
         if not flow._branches:
             return flow._run_job(sink, output)
-        if _is_bare(flow) and type(sink) in (sinks.Everything, sinks.Number, sinks.First):
-            # No function could fail.
+        if _is_bare(flow) and type(sink) in _PLAIN_SINKS:
             flow = _strict(flow)
         flow = self.split(flow)
         try:
@@ -216,16 +223,17 @@ class Staging:
             if side in self.reports and self.reports[side].items:
                 failure["items"] = self.reports[side].items.get(failure["input"], [])
 
-    def _united(self, flow: Flow[Any], sides: list[Flow[Any]], names_files: bool) -> Flow[Any]:
-        if any(map(_keeps_going, sides)) and not all(map(_keeps_going, sides)):
-            # A job may leave out all of its inputs or none. So each side calls the next functions.
+    def _united(
+        self, flow: Flow[Any], sides: list[Flow[Any]], sink: sinks.Sink | None
+    ) -> Flow[Any]:
+        if _continues_in_sides(flow, sides, sink):
             head, flow = _first_functions(flow)
             if head._plan.operations:
                 sides = [continued(self.fitted(side, head)._with(iter), head) for side in sides]
 
         source = _reading(flow, self._branches(flow, sides))
         source = source if all(map(_keeps_going, sides)) else _strict(source)
-        if names_files and not (_keeps_going(source) and _has_bytes(source)):
+        if isinstance(sink, sinks.File) and not (_keeps_going(source) and _has_bytes(source)):
             # Files are named after their inputs, and the parts of all sides have the same names.
             source = _reading(flow, self.stage(source))
         return continued(source, flow)
@@ -245,7 +253,7 @@ class Staging:
             return replace(branch, staged=branch.staged.linked(self.places.add("side")))
         return self.stage(_reading(flow, [branch]))[0]
 
-    def _joined(self, flow: Flow[Any], join: Join, names_files: bool) -> Flow[Any]:
+    def _joined(self, flow: Flow[Any], join: Join, files: sinks.File | None) -> Flow[Any]:
         right = self.resolved(flow._sides[1])
         if _may_key_in_each_task(right, join.right_key, flow):
             rights, right_key = _tagged(right, join.right_key, False), join.right_key
@@ -261,11 +269,11 @@ class Staging:
             lookup = joining.Lookup(key_of, lines, join.keeps_unmatched, right_key)
             return left._with(carrying(plan_of(right)))._with(lookup)
 
-        left = self.resolved(flow._sides[0], names_files)
+        left = self.resolved(flow._sides[0], files)
         lefts = _tagged(left, join.left_key, True)
         if _fits(left if only_selects(join.left_key) else lefts, flow):
             return looked_up(left, join.left_key)
-        staged = self.stage(lefts, keeps_names=names_files and not left._plan.steps)
+        staged = self.stage(lefts, keeps_names=files is not None and not left._plan.steps)
         return looked_up(_reading(flow, staged), itemgetter(0))._with(untagged)
 
     def _shuffled(self, flow: Flow[Any], join: Join, rights: Flow[Any]) -> Flow[Any]:
@@ -347,6 +355,18 @@ def _needs_own_job(operation: Operation) -> bool:
     """Returns true if an operation changes how its task runs, which only a plan's own ones can."""
     function = getattr(operation, "function", None)
     return isinstance(operation, Batching) or isgeneratorfunction(function)
+
+
+def _continues_in_sides(
+    union: Flow[Any], sides: Sequence[Flow[Any]], sink: sinks.Sink | None
+) -> bool:
+    """Returns true if the jobs of a union's sides should call the functions after it."""
+    if not all(map(_keeps_going, sides)):
+        # A job has `keep_going` for all of its inputs, or for none.
+        return any(map(_keeps_going, sides))
+    # The last job then cannot fail, so no job must split the records by their inputs.
+    has_own_jobs = all(not side._branches and _fits(side, union) for side in sides)
+    return has_own_jobs and type(sink) is sinks.Everything
 
 
 def _first_functions(flow: Flow[Any]) -> tuple[Flow[Any], Flow[Any]]:

@@ -47,9 +47,12 @@ def _check(flow: Flow[Any], output: str | None) -> None:
     """Raises what a later job of the flow would, before an earlier one has done any work."""
     if flow._branches and flow._options.get("reuse"):
         raise usage("reuse=True is not for a cached flow", "use overwrite=True")
+    flows = list(with_sides(flow))
+    for branch in (branch for one in flows for branch in one._branches):
+        if branch.staged:
+            branch.staged.check_exists()
     if not flow._sides:
         return
-    flows = list(with_sides(flow))
     for name in ("reuse", "keep_others"):
         if any(one._options.get(name) for one in flows):
             raise usage(f"{name}=True is not for a join or a union", "use overwrite=True")
@@ -76,9 +79,21 @@ def run(
         name_failed_items(flow, result)
         return result
     with call(flow, output) as staging:
-        result = staging.run(staging.resolved(flow, isinstance(sink, sinks.File)), sink, output)
+        last = staging.resolved(flow, sink)
+        if (flow._sides or flow._branches) and _may_empty_dataset(last, sink, output):
+            last = staging.finished(last)
+        result = staging.run(last, sink, output)
     add_reports(result, list(staging.reports.values()))
     return result
+
+
+def _may_empty_dataset(flow: Flow[Any], sink: sinks.Sink, output: str | None) -> bool:
+    """Returns true if a job would replace a dataset even after all of its inputs have failed."""
+    # Workers guard a dataset only if each input has a file. The files of `each` cannot be staged.
+    if isinstance(sink, sinks.File) and not (flow._plan.steps and sink.suffix):
+        return False
+    is_dataset = output is not None and output.startswith("vivat://")
+    return is_dataset and all(map(flow._options.get, ("keep_going", "overwrite")))
 
 
 def key_options(
@@ -97,10 +112,9 @@ def cached(flow: Flow[Any], options: Mapping[str, Any]) -> Flow[Any]:
     """Runs a flow, and returns one that reads its records."""
     from vivat.repeating import call_fingerprint
 
-    for name in ("key", "reuse"):
-        if options.get(name):
-            raise usage(f"cache takes no {name}, because it ends with the script", "use save")
     flow = with_options(flow, options)
+    if options.get("key") or flow._options.get("reuse"):
+        raise usage("cache takes neither key nor reuse: it ends with the script", "use save")
     with call(flow) as staging:
         branch = staging.cache(staging.resolved(flow))
         assert branch.staged is not None

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from vivat import origins
+from vivat.errors import NotFound
 from vivat.outputs import files_of
 from vivat.plan import Branching, Carrying, Operation, Plan
 from vivat.result import Result, written_to
@@ -90,6 +91,16 @@ class Staged:
     # Of a cached flow: the reports of its jobs by their places, and what a `key` compares.
     reports: Mapping[str, Report] = field(default_factory=dict)
     fingerprint: str = ""
+
+    def check_exists(self) -> None:
+        """Raises an error if a folder was emptied, because it would be read as no records."""
+        if not self.place.is_dataset and not Path(self.place.path, "_SUCCESS").exists():
+            raise NotFound(
+                f"the cached records in {self.place.path} were removed",
+                code="input-not-found",
+                hint="call cache() again; set TMPDIR if this machine cleans its temporary files",
+                exit=3,
+            )
 
     def inputs(self) -> list[str]:
         """Returns the inputs of a job that reads the records."""

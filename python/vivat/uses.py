@@ -37,9 +37,17 @@ def counting(uses: Iterable[Use]) -> Iterator[None]:
             "each time; write flow = flow.cache() after that function to draw them once"
         )
         warnings.warn(Remark(text, "random-twice"), stacklevel=user_depth())
-    yield
-    for use in seen:
+
+    # Another thread may use the flow before this call ends.
+    first = [use for use in seen if not use.has_run]
+    for use in first:
         use.has_run = True
+    try:
+        yield
+    except BaseException:
+        for use in first:
+            use.has_run = False
+        raise
 
 
 def _name(function: Any) -> str:
