@@ -24,7 +24,7 @@ EDGES: dict[Any, list[Any]] = {
     pa.binary(): [b"", b"\xff\0"],
     pa.binary(2): [b"ab", b"\0\0"],
     pa.list_(pa.float32(), 2): [[0.1, 1.0], [2.0, None]],
-    pa.uuid(): [bytes(range(16))],
+    **({pa.uuid(): [bytes(range(16))]} if hasattr(pa, "uuid") else {}),
     pa.date32(): [date.min, date(2024, 2, 29), date.max],
     pa.time32("ms"): [1, 86_399_999],
     pa.time64("us"): [time.min, time.max],
@@ -61,11 +61,13 @@ def nested(values: pa.Array, dice: Random) -> pa.Array:
     for is_null in nulls:
         offsets.append(min(len(values), offsets[-1] + (0 if is_null else dice.randrange(3))))
     mask, keys = pa.array(nulls), pa.array(map(str, range(len(values))))
+    # In pyarrow 14, maps take no mask.
+    starts = pa.array(offsets, pa.int32(), mask=[*nulls, False])
     return dice.choice(
         [
             pa.ListArray.from_arrays(offsets, values, mask=mask),
             pa.LargeListArray.from_arrays(offsets, values, mask=mask),
             pa.StructArray.from_arrays([values, keys], ["a", "id"], mask=mask),
-            pa.MapArray.from_arrays(offsets, keys, values, mask=mask),
+            pa.MapArray.from_arrays(starts, keys, values),
         ]
     )

@@ -9,12 +9,15 @@ import io
 import os
 from collections import Counter
 from dataclasses import replace
-from datetime import date, datetime, timezone
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
+from functools import partial
+from hashlib import blake2b
 from operator import itemgetter
 from pathlib import Path
 from random import Random
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import numpy
 import pandas
@@ -24,9 +27,11 @@ from pyarrow import parquet
 from random_tables import EDGES, random_table
 
 import vivat
-from vivat import arrow, carried, combining, counters, joining, key_types, randomness, sinks
+from vivat import arrow, carried, combining, counters, groups, joining, key_types, randomness, sinks
 from vivat.flow import Flow
 from vivat.plan import Plan
+from vivat.repeating import flow_fingerprint
+from vivat.shuffles import chunks_of
 from vivat.task import Task
 from vivat.tracebacks import Reading
 
@@ -154,6 +159,16 @@ def test_random_tables_keep_their_schemas_in_jobs_with_sides(
             lambda at: at.astimezone(timezone.utc),
             pa.timestamp("us", "UTC"),
         ),
+        (
+            pa.array([datetime(2024, 1, 1)], pa.timestamp("us", "UTC")),
+            lambda at: at.astimezone(ZoneInfo("Europe/London")),
+            pa.timestamp("us", "Europe/London"),
+        ),
+        (
+            pa.array([[("a", "b")]], pa.map_(pa.string(), pa.string())),
+            lambda pairs: {"twice": pairs * 2},
+            pa.struct({"twice": pa.list_(pa.list_(pa.string()))}),
+        ),
     ],
 )
 def test_converted_column_has_the_type_of_its_values(
@@ -179,8 +194,8 @@ def test_renamed_and_nested_columns_keep_their_values() -> None:
 
 def test_type_that_a_function_chooses_replaces_the_carried_one() -> None:
     narrow = pa.schema({"n": pa.int8()})
-    flow = ROWS.map(same).map_batches(lambda batch: batch.cast(narrow), format="arrow").distinct()
-    assert saved(flow, pa.table({"n": [1]})).schema == narrow
+    flow = ROWS.map(same).map_batches(lambda batch: pa.table(batch).cast(narrow), format="arrow")
+    assert saved(flow.distinct(), pa.table({"n": [1]})).schema == narrow
 
 
 def test_values_settle_the_types_of_batches_and_files(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -252,6 +267,99 @@ def test_groups_do_not_change_each_other() -> None:
     mixed = ROWS.map(lambda row: {**row, "n": 0.5 if row["shop"] == "b" else 1}).key_by("shop")
     found = saved(mixed.map_groups(lambda rows: str(rows.n.dtype)), table, has_one_reducer=True)
     assert found["value"].to_pylist() == ["int64", "float64"]
+
+
+@pytest.mark.parametrize(
+    "flow",
+    [
+        ROWS.map(same).map_batches(same, format="pandas").filter(None),
+        ROWS.map_batches(lambda batch: batch.to_pydict()),
+        ROWS.map_batches(lambda rows: rows.astype(object), format="pandas"),
+    ],
+)
+def test_carried_type_does_not_overflow_in_the_next_function(flow: Any) -> None:
+    flow = flow.map_batches(lambda rows: rows.assign(square=rows.n * rows.n), format="pandas")
+    table = pa.table({"n": pa.array([100], pa.int8())})
+    assert saved(flow, table) == table.append_column("square", [[10_000]])
+
+
+def test_arrays_that_a_function_has_widened_stay_wide() -> None:
+    def widened(rows: Any) -> Any:
+        return rows.assign(v=[vector.astype("int32") for vector in rows.v])
+
+    table = pa.table({"v": pa.array([[1, 2]], pa.list_(pa.int8()))})
+    found = saved(ROWS.map_batches(widened, format="pandas"), table)
+    assert found.schema.types == [pa.list_(pa.int32())]
+
+
+@pytest.mark.parametrize(
+    ("values", "own", "expected"),
+    [
+        ([Decimal("1.50"), Decimal("2.9750")], pa.decimal128(38, 2), pa.decimal128(5, 4)),
+        ([Decimal("1.50"), Decimal("2.9750")], pa.decimal128(9, 2), pa.decimal128(11, 4)),
+        ([timedelta(1), timedelta(200_000)], pa.duration("ns"), pa.duration("us")),
+    ],
+)
+def test_column_that_changes_in_one_batch_gets_a_type_for_all(
+    values: list[Any], own: Any, expected: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sinks, "_BATCH", 1)
+    table = pa.table({"x": pa.array([values[0], None], own)})
+    found = saved(ROWS.map(lambda row: {"x": row["x"] or values[1]}), table)
+    assert found == pa.table({"x": pa.array(values, expected)})
+
+
+def test_categories_are_saved_as_their_values() -> None:
+    def categories(rows: Any) -> Any:
+        return rows.astype("category")
+
+    table = pa.table({"shop": [1] * 70 + [2] * 70, "name": list(map(str, range(140)))})
+    assert saved(ROWS.key_by("shop").map_groups(categories), table, has_one_reducer=True) == table
+    assert saved(ROWS.map_batches(categories, format="pandas").map(same), table) == table
+
+
+@pytest.mark.parametrize("key", ["a", 1, True, datetime(2024, 1, 2)])
+def test_null_key_of_a_group_comes_back_as_none(key: Any) -> None:
+    flow = ROWS.key_by("k").map_groups(lambda rows: (rows.k[0], rows.n.tolist()))
+    table = pa.table({"k": [key, None] * 3, "n": range(6)})
+    lines = outputs(flow, sinks.Everything(), table[:3], table[3:], has_one_reducer=True)
+    assert vivat.codec.gathered(lines) == [(key, [0, 2, 4]), (None, [1, 3, 5])]
+
+
+def test_groups_of_a_table_have_the_values_of_its_records() -> None:
+    buffer = numpy.zeros(1, int)
+
+    def refilled(batch: Any) -> Any:
+        buffer[:] = batch["n"]
+        return {"n": buffer}
+
+    flow, table = ROWS.map_batches(refilled, 1, format="numpy"), pa.table({"n": [1, 2]})
+    assert saved(flow.key_by("n").map_groups(same), table) == table
+
+    table = pa.table({"path": [[1, 2]], "at": pa.array([1001], pa.time64("ns"))})
+    for key, path in [(len, [1, 2]), (lambda row: row["path"].pop(), [1])]:
+        found = saved(ROWS.key_by(key).map_groups(same), table)
+        assert found.to_pylist() == [{"path": path, "at": time(microsecond=1)}]
+
+
+def test_groups_of_large_records_are_not_held_together() -> None:
+    chunks = chunks_of((key, [{"image": [bytes(1 << 20)]}]) for key in range(6))
+    assert max(map(len, chunks)) <= 2
+
+
+def test_map_groups_has_the_fingerprint_of_group_and_flat_map() -> None:
+    shops = vivat.table("sales.parquet").key_by("shop")
+    released = shops.group().flat_map(partial(groups.mapped, len, floats=False)).map(str)
+    assert flow_fingerprint(shops.map_groups(len).map(str), {}) == flow_fingerprint(released, {})
+
+
+def test_schemas_do_not_change_the_seed_after_a_shuffle(monkeypatch: pytest.MonkeyPatch) -> None:
+    seeds: list[str] = []
+    monkeypatch.setattr(randomness, "begin", seeds.append)
+    keyed = ROWS.map(same).key_by("n")
+    for flow in (keyed.group(), keyed.map_groups(len)):
+        outputs(flow, sinks.Number(), pa.table({"n": [1]}))
+        assert seeds[-1] == blake2b(vivat.codec.packed([(1, [{"n": 1}])])).hexdigest()
 
 
 def test_failure_names_its_own_group() -> None:

@@ -177,8 +177,34 @@ def _from_series(name: str, series: Any, known: Sequence[pyarrow.DataType]) -> A
         array = pyarrow.array(series)
     except columns.REFUSALS:
         return columns.from_values(name, _values_of(series), known)
+    if _has_numpy_numbers(series):
+        # The function has chosen the type of the numbers, but cannot choose the kind of list.
+        items = getattr(array.type, "value_type", None)
+        known = [type for type in known if is_list(type) and type.value_type == items]
     kept = columns.restored(array, known)
     return array if kept is None else kept
+
+
+def _has_numpy_numbers(values: Iterable[Any]) -> bool:
+    first = next((value for value in values if value is not None), None)
+    return getattr(getattr(first, "dtype", None), "kind", "") in ("i", "u", "f")
+
+
+def untyped_names(made: Any) -> list[str]:
+    """Returns the columns of a function's result that are Python objects, and so have no type."""
+    if isinstance(made, list):
+        return names_of(made)
+    if not isinstance(made, dict) and not hasattr(made, "iloc"):
+        return []
+    return [name for name, values in made.items() if _is_untyped(values)]
+
+
+def _is_untyped(values: Any) -> bool:
+    if _is_single(values) or isinstance(values, (pyarrow.Array, pyarrow.ChunkedArray)):
+        return False
+    if isinstance(values, Iterator):
+        return True
+    return str(getattr(values, "dtype", "object")) == "object" and not _has_numpy_numbers(values)
 
 
 def _values_of(series: Any) -> list[Any]:
@@ -277,9 +303,15 @@ def from_rows(rows: Sequence[dict[str, Any]]) -> pyarrow.RecordBatch:
     return pyarrow.RecordBatch.from_arrays(arrays, names)
 
 
-def as_records(batch: pyarrow.RecordBatch) -> pyarrow.RecordBatch:
-    """Returns a batch with the types that its Python values have, like int64 for int8."""
-    return _with_columns(batch, list(map(columns.as_records, batch.columns)))
+def as_records(
+    batch: pyarrow.RecordBatch, names: Container[str] | None = None
+) -> pyarrow.RecordBatch:
+    """Gives the named columns, or all, the types of their Python values, like int64 for int8."""
+    arrays = [
+        columns.as_records(column) if names is None or name in names else column
+        for name, column in zip(batch.schema.names, batch.columns)
+    ]
+    return _with_columns(batch, arrays)
 
 
 def changed_types(own: pyarrow.Schema, given: pyarrow.Schema, format: str) -> dict[str, Any]:
@@ -335,15 +367,21 @@ def joined(batches: Sequence[pyarrow.RecordBatch]) -> pyarrow.Table:
     return pyarrow.Table.from_batches([_widened(batch, schema) for batch in batches])
 
 
-def copied(batch: pyarrow.RecordBatch) -> pyarrow.RecordBatch:
-    """Returns a batch with memory of its own."""
-    arrays = [pyarrow.concat_arrays([column]) for column in batch.columns]
-    return pyarrow.RecordBatch.from_arrays(arrays, schema=batch.schema) if arrays else batch
+def _copied(batch: pyarrow.RecordBatch) -> pyarrow.RecordBatch:
+    """Returns a batch without dictionaries, whose indices may be too small for several batches."""
+    arrays = [
+        column.dictionary_decode()
+        if isinstance(column, pyarrow.DictionaryArray)
+        else pyarrow.concat_arrays([column])
+        for column in batch.columns
+    ]
+    return pyarrow.RecordBatch.from_arrays(arrays, batch.schema.names) if arrays else batch
 
 
 def coalesced(batches: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.RecordBatch]:
-    """Yields fewer and larger batches, of which none is empty. All rows keep their types."""
-    for _, run in groupby(filter(len, batches), attrgetter("schema")):
+    """Yields fewer and larger batches, of which none is empty."""
+    # Arrow shares the memory of a frame or an array, which a function may fill again.
+    for _, run in groupby(map(_copied, filter(len, batches)), attrgetter("schema")):
         for table in _row_groups(run):
             yield from table.combine_chunks().to_batches()
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from functools import lru_cache
-from typing import Callable
+from functools import cache, lru_cache
+from typing import Any, Callable
 
 import pyarrow
 from pyarrow import types
@@ -37,13 +37,52 @@ def is_extension(type: pyarrow.DataType) -> bool:
 
 def storage_of(type: pyarrow.DataType) -> pyarrow.DataType:
     """Returns the type with the same layout that has no extension at any depth."""
+    return type.storage_type if is_extension(type) else _with_members(type, storage_of)
+
+
+def _with_members(
+    type: pyarrow.DataType, change: Callable[[pyarrow.DataType], pyarrow.DataType]
+) -> pyarrow.DataType:
     if is_list(type):
-        return _with_items(type, storage_of(type.value_type))
+        return _with_items(type, change(type.value_type))
     if types.is_struct(type):
-        return pyarrow.struct(field.with_type(storage_of(field.type)) for field in type)
+        return pyarrow.struct(field.with_type(change(field.type)) for field in type)
     if types.is_map(type):
-        return pyarrow.map_(storage_of(type.key_type), storage_of(type.item_type))
-    return type.storage_type if is_extension(type) else type
+        key = type.key_field.with_type(change(type.key_type))
+        item = type.item_field.with_type(change(type.item_type))
+        return pyarrow.map_(key, item, type.keys_sorted)
+    return type
+
+
+def as_carried(type: pyarrow.DataType) -> pyarrow.DataType:
+    """Returns the type that travels with a column's values."""
+    # Values do not tell the order of their categories.
+    if types.is_dictionary(type):
+        return as_carried(type.value_type)
+    if _is_of_pandas(type) or types.is_large_string(type):
+        return of_records(type)
+    if types.is_fixed_size_list(type) and not _stores_null_vectors():
+        type = pyarrow.list_(type.value_field)
+    return _with_members(type, as_carried)
+
+
+def _is_of_pandas(type: pyarrow.DataType) -> bool:
+    """Returns true for periods and intervals, which are integers and dicts in a row."""
+    return is_extension(type) and type.extension_name.startswith("pandas.")
+
+
+@cache
+def _stores_null_vectors() -> bool:
+    """Returns false if this pyarrow fails on Parquet with a null for a list of a fixed size."""
+    from pyarrow import parquet
+
+    file, nulls = pyarrow.BufferOutputStream(), pyarrow.nulls(1, pyarrow.list_(pyarrow.int8(), 2))
+    try:
+        parquet.write_table(pyarrow.Table.from_arrays([nulls], ["vector"]), file)
+        parquet.ParquetFile(file.getvalue()).read()
+    except pyarrow.ArrowException:
+        return False
+    return True
 
 
 def contains(type: pyarrow.DataType, is_wanted: Callable[[pyarrow.DataType], bool]) -> bool:
@@ -68,6 +107,8 @@ def of_records(type: pyarrow.DataType) -> pyarrow.DataType:
         return pyarrow.date32()
     if types.is_dictionary(type):
         return of_records(type.value_type)
+    if _is_of_pandas(type):
+        return of_records(type.storage_type)
     if is_list(type):
         return pyarrow.list_(of_records(type.value_type))
     if types.is_struct(type):
@@ -145,6 +186,11 @@ def _settled(
     if contains(type, types.is_null):
         with suppress(ValueError):
             type = promoted(found, name)
+    elif contains(type, types.is_decimal128):
+        # Decimals keep their spare digits, unless that takes more than the 38 that queries read.
+        with suppress(ValueError):
+            wider = promoted(found, name)
+            type = wider if contains(wider, types.is_decimal128) else type
     for need in needs:
         if need.metadata == _NEEDS_RANGE:
             type = _with_range(type, need.type)
@@ -161,7 +207,7 @@ def _with_range(type: pyarrow.DataType, needed: pyarrow.DataType) -> pyarrow.Dat
             field.with_type(_with_range(field.type, inner.get(field.name, field.type)))
             for field in type
         )
-    if types.is_timestamp(type) and type.unit == "ns" and _is_coarse_time(needed):
+    if getattr(type, "unit", "") == "ns" and _is_coarse_time(needed):
         return of_records(type)
     return needed if types.is_int64(type) and types.is_uint64(needed) else type
 
@@ -174,11 +220,11 @@ def _with_items(type: pyarrow.DataType, items: pyarrow.DataType) -> pyarrow.Data
 
 
 def _is_coarse_time(type: pyarrow.DataType) -> bool:
-    return bool(types.is_timestamp(type) and type.unit in _NANOSECONDS)
+    return bool(types.is_timestamp(type) or types.is_duration(type)) and type.unit in _NANOSECONDS
 
 
 def needs_of(batch: pyarrow.RecordBatch) -> pyarrow.Schema:
-    """Returns a batch's schema with the null type where it has no value, and marks wide ranges."""
+    """Returns the types that a batch's values need, such as null for none. Marks wide ranges."""
     fields = []
     for name, column in zip(batch.schema.names, batch.columns):
         mark = _NEEDS_RANGE if any(map(_needs_range, _leaves(column))) else None
@@ -190,6 +236,9 @@ def _used_type(column: pyarrow.Array) -> pyarrow.DataType:
     type = column.type
     if column.null_count == len(column):
         return pyarrow.null()
+    if types.is_decimal128(type):
+        digits = _magnitude(column).adjusted() + 1 + type.scale
+        return pyarrow.decimal128(min(max(digits, type.scale, 1), type.precision), type.scale)
     if types.is_struct(type):
         members = zip(type, column.flatten())
         return pyarrow.struct([(field.name, _used_type(values)) for field, values in members])
@@ -224,6 +273,11 @@ def _needs_range(values: pyarrow.Array) -> bool:
         values = values.view(pyarrow.int64())
     elif not types.is_uint64(values.type):
         return False
+    return bool(_magnitude(values) > limit)
+
+
+def _magnitude(values: pyarrow.Array) -> Any:
     from pyarrow import compute
 
-    return any(abs(end or 0) > limit for end in compute.min_max(values).as_py().values())
+    ends = compute.min_max(values).as_py().values()
+    return max((abs(end) for end in ends if end is not None), default=0)

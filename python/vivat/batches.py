@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from functools import lru_cache, partial
 from itertools import chain, groupby, islice
 from types import CodeType, GeneratorType
@@ -23,8 +23,11 @@ SIZE = 1024
 class Batches:
     """The rows of a typed table. They become dicts only for whoever takes them one by one."""
 
-    def __init__(self, batches: Iterable[RecordBatch]):
+    def __init__(self, batches: Iterable[RecordBatch], narrowed: Container[str] = ()):
         self.batches = counted(batches)
+        # The columns that may have a carried type instead of the one that a function gave them.
+        # The next function gets them wide again, or its arithmetic could overflow.
+        self.narrowed = narrowed
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
         return chain.from_iterable(map(_rows_of, self.batches))
@@ -37,7 +40,7 @@ class Batches:
             mask = [bool(function(row)) for row in counted(batch.to_pylist())]
             return batch.filter(pyarrow.array(mask, pyarrow.bool_()))
 
-        return Batches(kept(batch) for batch in self.batches)
+        return Batches((kept(batch) for batch in self.batches), self.narrowed)
 
 
 def _rows_of(batch: RecordBatch) -> Iterator[dict[str, Any]]:
@@ -93,7 +96,9 @@ class Batching:
         with scope:
             first = list(islice(made, 1))
         if first and _is_table(first[0]):
-            return Batches(scope.around(_batches_of(chain(first, made), changed)))
+            narrowed: set[str] = set()
+            batches = _batches_of(chain(first, made), changed, narrowed)
+            return Batches(scope.around(batches), narrowed)
         return chain.from_iterable(_records_of(scope.around(chain(first, made)), scope))
 
     def _given(self, records: Iterable[Any], format: str, changed: dict[str, Any]) -> Iterator[Any]:
@@ -110,6 +115,7 @@ class Batching:
             schema = batch.schema
             if isinstance(records, Batches):
                 columns.note(schema)
+                batch = arrow.as_records(batch, records.narrowed)
             elif carried.noted():
                 batch = arrow.as_records(batch)
             changed.update(arrow.changed_types(schema, batch.schema, format))
@@ -120,13 +126,19 @@ class Batching:
             yield arrow.converted(batch, format)
 
 
-def _batches_of(parts: Iterable[Any], changed: dict[str, Any]) -> Iterator[RecordBatch]:
+def _batches_of(
+    parts: Iterable[Any], changed: dict[str, Any], narrowed: set[str]
+) -> Iterator[RecordBatch]:
     """Yields a function's results. Columns get back the types that were changed only for it."""
-    from vivat import arrow
+    from vivat import arrow, columns
 
     for part in parts:
-        for batch in arrow.batches_of(part if _is_table(part) else list(plain_rows(part, None))):
+        table = part if _is_table(part) else list(plain_rows(part, None))
+        known = columns.carried_types(arrow.untyped_names(table))
+        narrowed.update(name for name in known if known[name])
+        for batch in arrow.batches_of(table):
             names = [field.name for field in batch.schema if field.type == changed.get(field.name)]
+            narrowed.update(names)
             yield arrow.restored(batch, names) if names else batch
 
 

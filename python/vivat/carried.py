@@ -91,12 +91,17 @@ def needed_by(records: list[Any]) -> tuple[bytes, ...]:
     """Returns the noted schemas without the columns that none of the records has."""
     schemas = noted()
     names = _names_in(records) if schemas else None
-    return schemas if names is None else _projected(schemas, names)
+    if names is None:
+        return schemas
+    # The other names may be the words of a text, which the cache must not hold.
+    kept = names.intersection(chain.from_iterable(map(decoded, schemas)))
+    return _projected(schemas, kept, may_be_renamed=kept != names)
 
 
 @lru_cache(_SCHEMAS_MAX)
-def _projected(schemas: tuple[bytes, ...], names: frozenset[Any]) -> tuple[bytes, ...]:
-    may_be_renamed = bool(names.difference(*map(decoded, schemas)))
+def _projected(
+    schemas: tuple[bytes, ...], names: frozenset[Any], may_be_renamed: bool
+) -> tuple[bytes, ...]:
     projected = []
     for schema in schemas:
         columns = {

@@ -22,6 +22,7 @@ from vivat import carried
 from vivat.arrow_types import (
     ADVICE,
     INT64_MAX,
+    as_carried,
     contains,
     deserialized,
     is_extension,
@@ -45,7 +46,7 @@ def note(schema: pyarrow.Schema) -> None:
 def _encoded(schema: bytes) -> bytes:
     columns = {}
     for field in deserialized(schema):
-        type = pyarrow.schema([("", field.type)]).serialize().to_pybytes()
+        type = pyarrow.schema([("", as_carried(field.type))]).serialize().to_pybytes()
         columns[field.name] = (type, not contains(field.type, types.is_map))
     return carried.encoded(columns)
 
@@ -128,8 +129,9 @@ def _have_same_kinds(given: list[Any], stored: list[Any]) -> bool:
         )
 
     if isinstance(sample, datetime):
-        offsets = [value.utcoffset() for value in stored if value is not None]
-        return offsets == [value.utcoffset() for value in given]
+        # Offsets would not do: London has that of UTC all winter.
+        by_zone = {id(value.tzinfo): value for value in (sample, *given)}
+        return len({pyarrow.infer_type([value]).tz for value in by_zone.values()}) == 1
     if isinstance(sample, (int, float, Decimal)) and set(map(type, given)) != {type(sample)}:
         return False
     return not isinstance(sample, Decimal) or all(map(sample.same_quantum, given))
@@ -157,6 +159,9 @@ def _inferred_nested(values: list[Any]) -> pyarrow.DataType:
     maps = [type for schema in schemas for type in schema.values() if contains(type, types.is_map)]
     renamed = _kept(values, maps) if any(values) else None
     if renamed is not None:
+        # Pairs that need no map may be a function's own, and repeat a key.
+        with suppress(ValueError):
+            return exact("", values, None).type
         return renamed.type
     if isinstance(values[0], list):
         return pyarrow.list_(_inferred(list(chain(*values))))
@@ -242,7 +247,8 @@ def as_records(column: pyarrow.Array) -> pyarrow.Array:
         # Arrow's cast gives nested columns of the null type a wrong length.
         if not contains(type, types.is_null):
             with suppress(pyarrow.ArrowNotImplementedError):
-                return column.cast(type)
+                # Neither Python nor pandas has a time of day with nanoseconds.
+                return column.cast(type, safe=not types.is_time(type))
         return exact("", column.to_pylist(), type)
     return column
 

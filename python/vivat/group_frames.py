@@ -101,11 +101,13 @@ def _are_uniform(rows: list[Any]) -> bool:
 
 def frames_of(table: pyarrow.Table, sizes: Iterable[tuple[Any, int]]) -> Iterator[tuple[Any, Any]]:
     """Yields each key with its frame."""
-    varying: dict[int, _Nullable | _Nested] = {}
+    varying: dict[int, _Nullable | _Nested | _Texts] = {}
     for number, column in enumerate(table.columns):
         if column.type in _NULLABLE and column.null_count:
             varying[number] = _Nullable(column)
             filled = column.fill_null(False if types.is_boolean(column.type) else 0)
+        elif types.is_string(column.type) and column.null_count:
+            varying[number], filled = _Texts(column), column
         elif any(map(arrow.needs_objects, column.chunks)):
             varying[number] = _Nested(column)
             filled = pyarrow.nulls(len(column))
@@ -137,6 +139,17 @@ class _Nullable:
         if self._nulls_before[start] == self._nulls_before[start + size]:
             return None
         return self._values[start : start + size].copy()
+
+
+class _Texts:
+    """A column of texts. A group with only nulls gets `None`, so that a null key is not NaN."""
+
+    def __init__(self, column: pyarrow.ChunkedArray):
+        self._column = column
+
+    def of_group(self, start: int, size: int) -> Any:
+        has_text = self._column.slice(start, size).null_count < size
+        return None if has_text else numpy.full(size, None)
 
 
 class _Nested:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import copy
+import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import fields, is_dataclass
 from functools import partial
 from itertools import chain
@@ -69,11 +71,11 @@ class RowGrouping(Grouping):
 
     def __init__(self, key: Callable[[Any], Any]):
         super().__init__(together)
-        self._key = key
+        self.key = key
 
     def keyed(self, records: Iterable[Any]) -> Iterator[tuple[Any, Any]]:
         """Yields the pairs that `add` takes."""
-        key_of = self._key
+        key_of = self.key
         return ((key_of(record), record) for record in counted(records))
 
     def sliced(self, table: Batches) -> Iterator[tuple[Any, Slice]]:
@@ -84,7 +86,7 @@ class RowGrouping(Grouping):
 
     def _keys_of(self, batch: Any) -> tuple[Iterable[Any], Any]:
         """Returns the keys of a batch, and its rows as the key's function has left them."""
-        key_of, names = self._key, batch.schema.names
+        key_of, names = self.key, batch.schema.names
         if isinstance(key_of, partial) and key_of.func in (column, columns):
             wanted = key_of.args if key_of.func is column else key_of.args[0]
             if wanted and all(names.count(name) == 1 for name in wanted):
@@ -92,10 +94,11 @@ class RowGrouping(Grouping):
                 return values[0] if key_of.func is column else zip(*values), batch
         from vivat import arrow
 
+        is_nested = any(type.num_fields for type in batch.schema.types)
         keys, parts = [], []
         for part in arrow.resized([batch], _ROWS):
             rows = part.to_pylist()
-            before = list(map(dict, rows))
+            before = part.to_pylist() if is_nested else list(map(dict, rows))
             keys += [key_of(row) for row in counted(rows)]
             # The function may be `lambda row: row.pop("shop")`.
             parts += [part] if rows == before else arrow.batches_of(rows)
@@ -108,7 +111,7 @@ class GroupMapping:
 
     def __init__(self, function: Callable[[Any], Any], has_floats: bool):
         self.function = function
-        self._has_floats = has_floats
+        self.has_floats = has_floats
 
     def __call__(self, groups: Iterable[Group], track: Callable[[Any], Any] = iter) -> Parts:
         """`track` sees each key when its turn comes, because groups are read ahead."""
@@ -118,11 +121,12 @@ class GroupMapping:
     def _frames(self, groups: Iterator[Group]) -> Iterator[tuple[Any, Any]]:
         # A task without groups saves the time to import pandas.
         for first in groups:
-            with lasting_objects():
+            # A warm process must still collect the garbage of its earlier inputs.
+            with nullcontext() if "pandas" in sys.modules else lasting_objects():
                 from vivat import arrow, group_frames
 
             for table, sizes in group_frames.tables_of(chain([first], groups)):
-                if self._has_floats:
+                if self.has_floats:
                     table = arrow.with_floats(table)
                 check_summaries(self.function, table, has_nullable_types=True)
                 yield from group_frames.frames_of(table, sizes)
@@ -148,11 +152,11 @@ def _parts(made: Any) -> Iterator[Any]:
 
 
 def _without_na(value: Any, depth: int = 0) -> Any:
-    """Returns a record with `None` for `pandas.NA`. It copies only what it has to change."""
+    """Returns a record with `None` for `pandas.NA` and `NaT`. It copies only what it changes."""
     kind = type(value)
     if kind.__name__ in _PLAIN or depth > _DEPTH_MAX:
         return value
-    if kind.__name__ == "NAType":
+    if kind.__name__ in ("NAType", "NaTType"):
         return None
     if kind.__name__ in ("IntegerArray", "FloatingArray", "BooleanArray"):
         return value.to_numpy(object, na_value=None)

@@ -9,15 +9,17 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
-from vivat import sinks
+from vivat import groups, sinks
 from vivat.errors import Conflict
 from vivat.fingerprint import digest, file_digest, fingerprint, lasting_name
-from vivat.flow import Flow
+from vivat.flow import Flow, KeyedFlow
 from vivat.flow_job import job_of
+from vivat.plan import Flattening
 from vivat.secret_names import merged
 from vivat.secret_values import own_values
 from vivat.written import input_of
@@ -70,8 +72,24 @@ def if_same(job: Job, key: str | None, fingerprint: str | None) -> Job:
     return job
 
 
+def _with_plain_groups(flow: Flow[Any]) -> Flow[Any]:
+    """Spells `map_groups` as `group` and `flat_map`, so that the keys of 0.5.0 still match."""
+    plain = replace(flow, _plan=replace(flow._plan, steps=()))
+    for step in flow._plan.steps:
+        earlier = plain._plan.steps
+        if isinstance(step.shuffle, groups.RowGrouping):
+            mapping = cast(groups.GroupMapping, step.operations[0])
+            mapped = partial(groups.mapped, mapping.function, floats=mapping.has_floats)
+            plain = KeyedFlow(plain, step.shuffle.key).group()
+            earlier, grouping = plain._plan.steps[:-1], plain._plan.steps[-1]
+            step = replace(grouping, operations=(Flattening(mapped), *step.operations[1:]))
+        plain = replace(plain, _plan=replace(plain._plan, steps=(*earlier, step)))
+    return replace(flow, _plan=plain._plan)
+
+
 def flow_fingerprint(flow: Flow[Any], options: Mapping[str, Any]) -> str:
     """Returns the fingerprint of a flow's functions, inputs and options."""
+    flow = _with_plain_groups(flow)
     if flow._branches:
         options = merged(flow._options, options)
         caches = [branch.staged and branch.staged.fingerprint for branch in flow._branches]

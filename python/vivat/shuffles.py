@@ -11,15 +11,18 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any, Callable, Protocol
 
+from vivat import codec
 from vivat.heartbeat import counted
 
 Function = Callable[..., Any]
 # A key with its records, or with slices of a table.
 Group = tuple[Any, list[Any]]
 
-# Small groups are handled together, up to so many records or bytes of slices.
+# Small groups are handled together, up to so many records or bytes.
 _CHUNK_VALUES = 10_000
 _CHUNK_BYTES = 2 << 20
+# One of so many records of a group is measured.
+_SAMPLE_STEP = 32
 
 
 class Shuffle(Protocol):
@@ -137,13 +140,20 @@ class Slice:
         return Slice, (self.schema, self.data)
 
 
+def _estimated_bytes(values: list[Any]) -> int:
+    if set(map(type, values)) <= {Slice}:
+        return sum(len(value.data) for value in values)
+    sample = values[::_SAMPLE_STEP]
+    return len(codec.packed(sample)) * len(values) // len(sample)
+
+
 def chunks_of(groups: Iterable[Group]) -> Iterator[list[Group]]:
     """Yields lists of groups. No list needs much more memory than its largest group."""
     chunk, values, size = [], 0, 0
     for group in groups:
         chunk.append(group)
         values += len(group[1])
-        size += sum(len(value.data) for value in group[1] if type(value) is Slice)
+        size += _estimated_bytes(group[1])
         if values >= _CHUNK_VALUES or size >= _CHUNK_BYTES:
             yield chunk
             chunk, values, size = [], 0, 0

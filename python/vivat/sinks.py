@@ -98,8 +98,7 @@ def _batches_of_parts(records: Parts) -> Iterator[Any]:
         if are_lists:
             yield from _batches_of_records(chain.from_iterable(parts), None)
         else:
-            # Arrow shares the memory of a frame, which the function may fill again.
-            for batch in arrow.coalesced(map(arrow.copied, parts)):
+            for batch in arrow.coalesced(parts):
                 yield arrow.restored(arrow.as_records(batch), batch.schema.names)
 
 

@@ -7,19 +7,18 @@ import itertools
 import os
 from collections.abc import Iterable, Iterator
 from functools import partial
-from hashlib import blake2b
 from inspect import isgeneratorfunction
 from operator import itemgetter
 from typing import IO, Any, Callable
 
-from vivat import carried, codec, key_counts, origins, randomness
+from vivat import carried, codec, key_counts, merged_parts, origins, randomness
 from vivat.batches import Batches, Batching, lists
 from vivat.groups import GroupMapping, RowGrouping
 from vivat.heartbeat import counted
 from vivat.plan import Flattening, Operation, Plan, applied
 from vivat.record_remarks import watched
-from vivat.shuffles import Counting, Grouping, Shuffle, chunks_of
-from vivat.sinks import Between, File, FirstOfChosen, Number, Text
+from vivat.shuffles import Counting, Grouping, Shuffle
+from vivat.sinks import File, FirstOfChosen, Number, Text
 from vivat.sources import records_of
 from vivat.tracebacks import Reading
 
@@ -29,8 +28,6 @@ _ADDED = 50_000
 # So many keys get the same schemas.
 _KEYS = 1000
 _GROUP_BYTES_MAX = 4 << 20
-# Begins the first line of a merged part that names the seed of its random numbers.
-_SEED = b"#"
 _PARTITION = "mapreduce_task_partition"
 
 
@@ -60,18 +57,14 @@ class Task:
             if isinstance(operation, Batching) and self._is_chosen():
                 operation.prepare()
         if not segment:
-            randomness.begin(known_as)
+            # The dash keeps the numbers that seeded scripts have always drawn after a union.
+            randomness.begin(f"-{known_as}" if branch else known_as)
             origins.begin(known_as)
             if branch:
                 return self._run(segment, self._records_of_branch(branch))
             return self._run(segment, self._records(self._plan.source, self._source))
-        # Such parts have no names, but no two have the same keys.
-        first = self._source.readline()
-        if first.startswith(_SEED):
-            randomness.begin(first[len(_SEED) :].decode().strip())
-            return self._run(segment, self._records("step", self._source))
-        randomness.begin(blake2b(first).hexdigest())
-        lines = itertools.chain([first] if first else [], self._source)
+        seed, lines = merged_parts.read(self._source)
+        randomness.begin(seed)
         return self._run(segment, self._records("step", lines))
 
     def reduce(self, step: int) -> Iterable[bytes]:
@@ -81,10 +74,8 @@ class Task:
     def merge(self, step: int) -> Iterable[bytes]:
         """Like `reduce`, but leaves that segment to another step."""
         if isinstance(self._plan.steps[step].shuffle, RowGrouping):
-            # Equal slices may differ in their padding, so their bytes cannot be the seed.
-            seed = b"%b%b\n" % (_SEED, _seed_of_reducer(step).encode())
-            return itertools.chain([seed], map(Between.line, chunks_of(self._merged(step))))
-        return Between().add(self._merged(step))
+            return merged_parts.of_groups(self._merged(step))
+        return merged_parts.of_records(self._merged(step))
 
     def _is_chosen(self) -> bool:
         sink = self._plan.sink
@@ -98,7 +89,7 @@ class Task:
         return applied(branch.operations, self._records(branch.source, source))
 
     def _merged(self, step: int) -> Iterable[Any]:
-        randomness.begin(_seed_of_reducer(step))
+        randomness.begin(f"reduce {step} {os.environ.get(_PARTITION)}")
         this = self._plan.steps[step]
         keys = self._reading.keys(counted(_groups(self._source)))
         merged = (record for pair in keys for record in this.shuffle.merged(*pair))
@@ -151,10 +142,6 @@ class Task:
             if isinstance(shuffle, Counting) and key_counts.is_faster(held):
                 yield from key_counts.handed_over(records, shuffle)
         yield from _drained(shuffle, self._reading.keys)
-
-
-def _seed_of_reducer(step: int) -> str:
-    return f"reduce {step} {os.environ.get(_PARTITION)}"
 
 
 def _drained(shuffle: Shuffle, track: Callable[[Any], Any]) -> Iterator[bytes]:
