@@ -19,7 +19,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
@@ -80,13 +80,26 @@ def time_ranks(compute):
 def measure_pagerank():
     write_links()
     sides = {"vivat": partial(time_ranks, partial(pagerank.in_vivat, vivat.Cluster("embedded")))}
-    with ExitStack() as stack:
-        if is_installed("pyspark", find_spec("pyspark") and shutil.which("java")):
-            context = stack.enter_context(peer.spark_session()).sparkContext
-            # Starting its Python workers is a part of its start.
-            context.parallelize(range(100), peer.THREADS).distinct().count()
-            sides["pyspark"] = partial(time_ranks, partial(pagerank.in_spark, context))
-        compare(sides, 1)
+    if is_installed("pyspark", find_spec("pyspark") and shutil.which("java")):
+        sides["pyspark"] = time_spark
+    compare(sides, 1)
+
+
+def time_spark():
+    """Gives each run a new session, as the other benchmarks do."""
+    printed = subprocess.check_output([sys.executable, SCRIPT, "spark", "."], text=True)
+    first, second = map(float, printed.split()[-2:])
+    print(f"pyspark, once more in the same session: {second:.2f} s")
+    return first
+
+
+def run_spark():
+    with peer.spark_session() as session:
+        context = session.sparkContext
+        # Starting its Python workers is a part of its start.
+        context.parallelize(range(100), peer.THREADS).distinct().count()
+        for _ in range(2):
+            print(time_ranks(partial(pagerank.in_spark, context)))
 
 
 @contextmanager
@@ -206,6 +219,7 @@ def main(name, directory, *arguments):
     benchmarks = {
         "pagerank": measure_pagerank,
         "processes": measure_processes,
+        "spark": run_spark,
         "traced": run_traced,
         "groups": measure_groups,
         "word-count": measure_word_count,

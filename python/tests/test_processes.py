@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from conftest import ROOT
+from waiting import wait_until
 
 import vivat
-from conftest import ROOT
 from vivat import listing, packing
 from vivat.command import Command, binary
-from waiting import wait_until
 
 # The fork outlives the script, and keeps its pipes to the command line open.
 SCRIPT = """

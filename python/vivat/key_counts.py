@@ -36,7 +36,7 @@ def handed_over(records: Iterator[Any], counting: Shuffle) -> Iterator[bytes]:
         if kind is not str:
             counting.add(islice(run, 1))
             return
-        for texts in lists(run, _TEXTS_AT_ONCE):  # noqa: B031
+        for texts in lists(run, _TEXTS_AT_ONCE):
             lines = _lines(texts)
             if lines is not None:
                 yield lines
