@@ -101,6 +101,20 @@ def test_left_side_that_fails_whole_leaves_a_dataset(format: Any, cluster: vivat
     cluster.remove("sides")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("format", [None, "jsonl"])
+def test_only_source_that_fails_whole_leaves_a_dataset(format: Any, cluster: vivat.Cluster) -> None:
+    def save(function: Any) -> Any:
+        numbers = cluster.files("in/a.txt", keep_going=True, reducers=1).map(function)
+        return numbers.distinct().save("vivat://plain", format, overwrite=True)
+
+    saved = save(lambda _: 1)
+    with pytest.warns(vivat.InputsFailed), pytest.raises(vivat.JobFailed, match="stays as it is"):
+        save(lambda _: 1 / 0)
+    assert list(saved.lines()) == ["1"]
+    cluster.remove("plain")
+
+
 def test_taken_output_is_refused_without_a_job(cluster: vivat.Cluster) -> None:
     before = [job["job_id"] for job in cluster.jobs(limit=1)]
     with pytest.raises(vivat.Conflict, match="output exists"):

@@ -80,7 +80,7 @@ def run(
         return result
     with call(flow, output) as staging:
         last = staging.resolved(flow, sink)
-        if (flow._sides or flow._branches) and _may_empty_dataset(last, sink, output):
+        if _may_empty_dataset(last, sink, output):
             last = staging.finished(last)
         result = staging.run(last, sink, output)
     add_reports(result, list(staging.reports.values()))
