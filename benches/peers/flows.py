@@ -35,6 +35,8 @@ IS_TINY = os.environ.get("VIVAT_BENCH_TINY") == "1"
 RUNS = int(os.environ.get("VIVAT_BENCH_RUNS", "1" if IS_TINY else "3"))
 ROUNDS = 3 if IS_TINY else 10
 SCRIPT = Path(__file__).resolve()
+# The runs of one session, with their numbers of partitions.
+SPARK_RUNS = {"pyspark": None, "warm pyspark": None, "warm and tuned pyspark": peer.THREADS}
 # A traced script runs this program after each round.
 MARK = "true"
 # The words that start a cluster. With mounts of its own, a worker counts as another machine.
@@ -42,12 +44,13 @@ CLUSTERS = {"no cluster": None, "a cluster": [], "no shared files": ["unshare", 
 
 
 def compare(sides, goal):
-    """Runs Vivat and at most one peer in turn. Each side returns its seconds."""
-    seconds = {name: [] for name in sides}
+    """Runs the sides in turn. Each returns one or more times by their names."""
+    seconds = {}
     for _ in range(RUNS):
-        for name, run in sides.items():
-            seconds[name].append(run())
-            print(f"{name}: {seconds[name][-1]:.2f} s", flush=True)
+        for run in sides:
+            for name, taken in run().items():
+                seconds.setdefault(name, []).append(taken)
+                print(f"{name}: {taken:.2f} s", flush=True)
     ours = median(seconds.pop("vivat"))
     for name, theirs in seconds.items():
         goals.at_most(f"vivat / {name}", ours / median(theirs), goal)
@@ -59,12 +62,13 @@ def is_installed(name, found):
     return bool(found)
 
 
-def write_links():
+def write_links(prefix=""):
     """Writes ten links for each page. Pages with low numbers are the more popular targets."""
     dice, pages = random.Random(1), 30 if IS_TINY else 10_000
     with open("links.txt", "w") as file:
         for _ in range(pages * 10):
-            print(dice.randrange(pages), int(pages * dice.random() ** 2), file=file)
+            source, target = dice.randrange(pages), int(pages * dice.random() ** 2)
+            print(f"{prefix}{source} {prefix}{target}", file=file)
 
 
 def time_ranks(compute):
@@ -79,18 +83,16 @@ def time_ranks(compute):
 
 def measure_pagerank():
     write_links()
-    sides = {"vivat": partial(time_ranks, partial(pagerank.in_vivat, vivat.Cluster("embedded")))}
+    sides = [lambda: {"vivat": time_ranks(partial(pagerank.in_vivat, vivat.Cluster("embedded")))}]
     if is_installed("pyspark", find_spec("pyspark") and shutil.which("java")):
-        sides["pyspark"] = time_spark
+        sides.append(time_spark)
     compare(sides, 1)
 
 
 def time_spark():
     """Gives each run a new session, as the other benchmarks do."""
     printed = subprocess.check_output([sys.executable, SCRIPT, "spark", "."], text=True)
-    first, second = map(float, printed.split()[-2:])
-    print(f"pyspark, once more in the same session: {second:.2f} s")
-    return first
+    return dict(zip(SPARK_RUNS, map(float, printed.split()[-len(SPARK_RUNS) :])))
 
 
 def run_spark():
@@ -98,8 +100,8 @@ def run_spark():
         context = session.sparkContext
         # Starting its Python workers is a part of its start.
         context.parallelize(range(100), peer.THREADS).distinct().count()
-        for _ in range(2):
-            print(time_ranks(partial(pagerank.in_spark, context)))
+        for partitions in SPARK_RUNS.values():
+            print(time_ranks(partial(pagerank.in_spark, context, partitions=partitions)))
 
 
 @contextmanager
@@ -148,7 +150,7 @@ def kind_of(call):
 def measure_processes():
     if not is_installed("strace", shutil.which("strace")):
         return
-    write_links()
+    write_links("https://www.example.org/articles/page-")
     strace = ["strace", "-fzqq", "--seccomp-bpf", "--trace=execve", "--output=trace"]
     for name, before in CLUSTERS.items():
         if before and subprocess.run([*before, "true"], capture_output=True).returncode:
@@ -180,9 +182,9 @@ def measure_groups():
     def run(tool, work):
         began = time.perf_counter()
         printed = run_script("shop_groups.py", "sales.parquet", tool, work)
-        seconds = time.perf_counter() - began
+        seconds = {tool: time.perf_counter() - began}
         if tool == "pandas":
-            print(f"pandas without its imports: {float(printed):.2f} s")
+            seconds["pandas without its imports"] = float(printed)
         shop_groups.check("out", "sales.parquet", work)
         return seconds
 
@@ -190,7 +192,7 @@ def measure_groups():
         shop_groups.generate("sales.parquet", 300 if IS_TINY else 300_000, shops)
         for work in ("means", "totals"):
             print(f"{work} of {shops:,} groups")
-            compare({tool: partial(run, tool, work) for tool in ("vivat", "pandas")}, 4)
+            compare([partial(run, tool, work) for tool in ("vivat", "pandas")], 4)
 
 
 def measure_word_count():
@@ -206,10 +208,10 @@ def measure_word_count():
         parts = list(Path().glob("out/part-*")) or [Path("out")]
         found = sorted(line for part in parts for line in part.read_text().splitlines())
         assert found == expected, f"the answer of {tool} is wrong"
-        return float(printed.split()[-1])
+        return {tool: float(printed.split()[-1])}
 
     tools = ["vivat", "dask"] if is_installed("dask", find_spec("distributed")) else ["vivat"]
-    compare({tool: partial(run, tool) for tool in tools}, 1)
+    compare([partial(run, tool) for tool in tools], 1)
 
 
 def main(name, directory, *arguments):

@@ -6,8 +6,6 @@ Each function takes a file with a link on each line, and returns the ranks by pa
 from collections import defaultdict
 from operator import add, itemgetter
 
-import peer
-
 DAMPING = 0.85
 
 
@@ -43,16 +41,16 @@ def in_vivat(cluster, path, rounds, after_round=lambda: None, **options):
     return dict(ranks.collect())
 
 
-def in_spark(context, path, rounds):
+def in_spark(context, path, rounds, partitions=None):
     def shares(joined):
         _, (targets, rank) = joined
         return [(target, rank / len(targets)) for target in targets]
 
-    # Links and ranks keep the same partitions, so that the join needs no shuffle.
-    groups = context.textFile(path).map(str.split).groupByKey(peer.THREADS)
+    # With a number of partitions, links and ranks keep the same ones, and the join needs no shuffle.
+    groups = context.textFile(path).map(str.split).groupByKey(partitions)
     links = groups.mapValues(lambda targets: list(set(targets))).cache()
     ranks = links.mapValues(lambda _: 1.0)
     for _ in range(rounds):
-        sums = links.join(ranks, peer.THREADS).flatMap(shares).reduceByKey(add, peer.THREADS)
+        sums = links.join(ranks, partitions).flatMap(shares).reduceByKey(add, partitions)
         ranks = sums.mapValues(lambda total: 1 - DAMPING + DAMPING * total)
     return dict(ranks.collect())

@@ -1,12 +1,12 @@
 import os
 
 import peer
-from vivat import files
+import vivat
 
 
 def main(inputs, output):
     # Without a cluster: what the module starts for the job is part of its time and memory.
-    files(inputs).flat_map(str.split).counts().save(output, reducers=peer.THREADS)
+    vivat.files(inputs).flat_map(str.split).counts().save(output)
 
 
 # It would use all cores, and the others have as many threads as this.

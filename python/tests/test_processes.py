@@ -100,7 +100,7 @@ def test_job_without_a_cluster_ends_with_its_killed_script(order: str, tmp_path:
     words = [sys.executable, "-c", SCRIPT]
     with subprocess.Popen(words, stdin=subprocess.PIPE, env=variables, text=True) as script:
         copy = "vivat-run-*/worker/scratch/*/job/*/command/job.zip"
-        wait_until(lambda: list(temporary.glob(copy)), "a task")
+        wait_until(lambda: list(temporary.glob(copy)), "the first task")
         print(order, file=script.stdin, flush=True)
         assert script.wait(60) == -signal.SIGKILL
         # The command removes this folder after it has ended its tasks.

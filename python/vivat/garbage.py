@@ -10,9 +10,11 @@ from contextlib import contextmanager
 @contextmanager
 def lasting_objects() -> Iterator[None]:
     """Collects no garbage within the block, and later skips all objects that exist at its end."""
+    was_enabled = gc.isenabled()
     gc.disable()
     try:
         yield
     finally:
         gc.freeze()
-        gc.enable()
+        if was_enabled:
+            gc.enable()

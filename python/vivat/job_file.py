@@ -13,7 +13,7 @@ import secrets
 import shutil
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from glob import glob
@@ -21,7 +21,7 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import TYPE_CHECKING, Any
 
-from vivat import key_counts, shuffles, side_files, sinks
+from vivat import key_counts, scratch, shuffles, side_files, sinks
 from vivat.command import cleaning_up, this_host, word_of
 from vivat.errors import usage
 from vivat.groups import GroupMapping
@@ -36,9 +36,11 @@ if TYPE_CHECKING:
 
 # Up to this input size, one reducer merges all counts. A second would not repay its startup time.
 _SMALL_BYTES = 4 << 20
-# The reducers of such a small job if it uses a cache, as the rounds of a loop do. Each starts an
+# The reducers of a small job with caches or sides, like the round of a loop. Each starts an
 # interpreter, and its part starts another in the next round.
 _LOOP_REDUCERS = 2
+# With a cache, a job counts as small up to the size of one split.
+_LOOP_BYTES = 32 << 20
 # Lets a task read several small files. It is an environment variable, because workers of earlier
 # releases refuse parameters that they do not know.
 _READS_FRAMES = "env.VIVAT_READS_FRAMES"
@@ -131,7 +133,9 @@ class JobFile:
         with cleaning_up():
             directory = Path(mkdtemp(prefix="vivat-job-"))
             try:
-                yield self._write(directory, key, fingerprint)
+                # A cluster's job outlives the script, and still needs its files.
+                with scratch.guarded(directory) if self.workers is None else nullcontext():
+                    yield self._write(directory, key, fingerprint)
             except BaseException:
                 keep = False
                 raise
@@ -256,7 +260,7 @@ class JobFile:
             # There is only one worker, so a retry would not help.
             yield "max-attempts = 1"
         is_round = self.uses_cache or self.staged_bytes is not None
-        if self._only_counts() and not self.data and _are_small(self.inputs):
+        if self._only_counts() and not self.data and _are_small(self.inputs, _SMALL_BYTES):
             yield "reducers = 1"
         elif is_round and self.plan.steps and not self._is_saved() and self._is_small():
             yield f"reducers = {_LOOP_REDUCERS}"
@@ -266,11 +270,12 @@ class JobFile:
         return isinstance(self.plan.sink, (sinks.File, sinks.Text))
 
     def _is_small(self) -> bool:
+        bytes_max = _LOOP_BYTES if self.uses_cache else _SMALL_BYTES
         if self.staged_bytes is not None:
-            return self.staged_bytes <= _SMALL_BYTES
+            return self.staged_bytes <= bytes_max
         if self.data:
-            return sum(map(len, self.data.values())) <= _SMALL_BYTES
-        return _are_small(self.inputs)
+            return sum(map(len, self.data.values())) <= bytes_max
+        return _are_small(self.inputs, bytes_max)
 
     def _only_counts(self) -> bool:
         """Returns true if the reduces only count. User functions there might need all cores."""
@@ -374,7 +379,7 @@ def _reads_own_files(worker: Mapping[str, Any]) -> bool:
     return False
 
 
-def _are_small(inputs: Iterable[str]) -> bool:
+def _are_small(inputs: Iterable[str], bytes_max: int) -> bool:
     """Returns true if all inputs are local files and their total size is small."""
     total = 0
     for name in inputs:
@@ -382,7 +387,7 @@ def _are_small(inputs: Iterable[str]) -> bool:
         if not files or not all(map(os.path.isfile, files)):
             return False
         total += sum(map(os.path.getsize, files))
-    return total <= _SMALL_BYTES
+    return total <= bytes_max
 
 
 def _toml(value: Any) -> str:

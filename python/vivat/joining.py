@@ -90,9 +90,12 @@ class Lookup:
         matches: dict[Any, list[Any]] = {}
         records: Iterable[Any]
         records = chain.from_iterable(map(codec.unpacked, counted(codec.unfolded(self._lines))))
-        if self._right_key is not None:
-            records = tagged(self._right_key, False, records)
         with lasting_objects(), carried.Scope() as scope:
+            records = list(records)
+        # The user's function may leave garbage, so it runs between the blocks.
+        if self._right_key is not None:
+            records = list(tagged(self._right_key, False, records))
+        with lasting_objects():
             for key, _, record in records:
                 matches.setdefault(key, []).append(record)
         self._matches, self._schemas, self._lines = matches, scope.schemas, []

@@ -44,6 +44,8 @@ def workers_of(
 ) -> list[dict[str, Any]] | None:
     """Returns what `ask` returns, or what it has returned a short time ago in this call."""
     listings = _listings.get({})
-    if cluster not in listings or listings[cluster].expires < time.monotonic():
+    known = listings.get(cluster)
+    # A job waits if there are no workers, so after it there are some.
+    if known is None or known.workers == [] or known.expires < time.monotonic():
         listings[cluster] = _Listing(ask(), time.monotonic() + _AGE_SECONDS_MAX)
     return listings[cluster].workers

@@ -108,6 +108,16 @@ class Places:
             place.keep()
 
 
+@contextmanager
+def guarded(folder: os.PathLike[str]) -> Iterator[None]:
+    """Lets the janitor, if one runs, remove a folder if the script is killed within the block."""
+    _janitor.send("add", os.fspath(folder))
+    try:
+        yield
+    finally:
+        _janitor.send("forget", os.fspath(folder))
+
+
 def purpose_of(path: str) -> str | None:
     """Returns what a temporary place is for, or `None` for another path."""
     found = re.search(r"(?:^|/)(cache|flow|pieces|side)-[0-9a-f]{16}$", path)
