@@ -3,6 +3,7 @@
 //! Only the Python module knows how to read requirements. This binary has a copy of those files and
 //! runs them with the user's Python, which need not have the module.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use vivat_view::details::Remark;
 use vivat_view::failure::{Failure, exit};
 
 use crate::app::App;
-use crate::args::settings::Param;
+use crate::args::settings::{JobArgs, Param};
 use crate::draft::Draft;
 use crate::draft::paths::Location;
 use crate::draft::piped::Piped;
@@ -72,14 +73,15 @@ enum Answer {
         hint: String,
         exit: u8,
     },
-    Done(Made),
+    Done(Prepared),
 }
 
 #[derive(Deserialize)]
-struct Made {
+struct Prepared {
     /// The installer, or the folder of the installed packages.
     path: PathBuf,
-    remark: Option<String>,
+    #[serde(default)]
+    remarks: BTreeMap<String, String>,
 }
 
 /// The packages of a job, packed into their installer.
@@ -89,8 +91,8 @@ pub struct Requirements {
     python: String,
     /// Like piped data, it ends with this command, so a cluster gets a copy.
     installer: Piped,
-    /// The remark on packages of which this machine has another version.
-    other_versions: Option<String>,
+    /// Texts for the user, by their kinds.
+    remarks: BTreeMap<String, String>,
 }
 
 impl Requirements {
@@ -99,20 +101,26 @@ impl Requirements {
     ///
     /// # Errors
     ///
-    /// Exit 2 for a wrong line, 3 if a file or Python is missing.
-    pub fn read(typed: &[String], python: &str, needed: &[&str]) -> Result<Option<Self>, Failure> {
+    /// Exit 2 for a wrong line or a secret of the job among the files, 3 if a file or Python is
+    /// missing.
+    pub fn read(
+        typed: &[String],
+        python: &str,
+        needed: &[&str],
+        job: &JobArgs,
+    ) -> Result<Option<Self>, Failure> {
         if typed.is_empty() {
             return Ok(None);
         }
         let directory = TemporaryDir::new("vivat-requirements-")?;
-        let request = json!({"pack": typed, "needed": needed});
-        let Made { path, remark } = ask(python, directory.path(), &request)?;
+        let request = json!({"pack": typed, "needed": needed, "secrets": job.secrets});
+        let Prepared { path, remarks } = ask(python, directory.path(), &request)?;
         let mut file = File::open(&path).map_err(|error| Failure::file("read", &path, &error))?;
         Ok(Some(Self {
             typed: typed.to_vec(),
             python: python.to_owned(),
             installer: Piped::from_reader(&mut file)?,
-            other_versions: remark,
+            remarks,
         }))
     }
 
@@ -133,9 +141,11 @@ impl Requirements {
     ///
     /// If the path of the temporary directory cannot be that of a side file.
     pub fn attach(self, app: &App, draft: &mut Draft) -> Result<(), Failure> {
-        if let Some(text) = self.other_versions {
-            let kind = "other-versions";
-            app.note_own(Remark { kind, text });
+        for kind in ["other-versions", "package-sources", "plain-secret"] {
+            if let Some(text) = self.remarks.get(kind) {
+                let text = format!("warning: {text}");
+                app.note_own(Remark { kind, text });
+            }
         }
 
         let has_modules = draft.side_files.iter().any(|(name, _)| {
@@ -200,7 +210,7 @@ fn module_path(given: &str, has_modules: bool) -> String {
     folders.join(":")
 }
 
-fn ask(python: &str, directory: &Path, request: &serde_json::Value) -> Result<Made, Failure> {
+fn ask(python: &str, directory: &Path, request: &serde_json::Value) -> Result<Prepared, Failure> {
     write_modules(directory).map_err(|error| Failure::file("write", directory, &error))?;
     let run = |python: &str| {
         Command::new(python)
@@ -217,7 +227,7 @@ fn ask(python: &str, directory: &Path, request: &serde_json::Value) -> Result<Ma
 
     let answer = fs::read(directory.join("answer.json")).unwrap_or_default();
     match serde_json::from_slice(&answer) {
-        Ok(Answer::Done(made)) => Ok(made),
+        Ok(Answer::Done(prepared)) => Ok(prepared),
         Ok(Answer::Failed {
             message,
             hint,

@@ -197,13 +197,40 @@ def test_lines_that_pip_takes_stay_as_they_are() -> None:
 
 def test_data_beside_a_project_stays_here_and_a_change_of_its_code_travels() -> None:
     write_project()
+    write({"shop/scripts/run.py": "", "shop/.gitignore": "local.py\n*.pem\n"})
+    with open("shop/pyproject.toml", "a") as file:
+        file.write('tool.pytest.norecursedirs = ["out"]\ntool.hatch.build.exclude = ["out"]\n')
+    subprocess.run(["git", "init", "-q", "shop"], check=True)
     before = packed("shop").read_bytes()
     others = [".env", "key.toml", "out/part-0", "sales.csv", "env/pyvenv.cfg", "env/a.py"]
+    others += ["scripts/secrets.toml", "scripts/out/part-0", "local.py", "src/key.pem"]
     write({f"shop/{name}": "" for name in others})
     assert packed(["-e ./shop"]).read_bytes() == before
     assert packed([f"shop @ {Path('shop').absolute().as_uri()}"]).read_bytes() == before
     write({"shop/src/words.txt": ""})
     assert packed("shop").read_bytes() != before
+
+
+def test_passwords_and_sources_that_pip_treats_otherwise_get_remarks() -> None:
+    index = '[[tool.uv.index]]\nurl = "https://me:word@example.invalid"\n'
+    write({"pyproject.toml": f'{PYPROJECT}[tool.uv]\nconstraint-dependencies = ["a<2"]\n{index}'})
+    packages = requirements.read("pyproject.toml")
+    assert set(packages.remarks) == {"package-sources", "plain-secret"}
+    assert packages.constraints == ["a<2"]
+
+
+def test_file_with_hashes_is_installed_apart_from_further_lines() -> None:
+    write({"hashed.txt": "a==1 --hash=sha256:00\n"})
+    batches = requirements._batches(requirements.read(["hashed.txt", "b"]))
+    assert [batch["lines"] for batch in batches] == [["a==1 --hash=sha256:00"], ["b"]]
+
+
+def test_each_sends_no_secret_with_a_project() -> None:
+    write_project()
+    write({"shop/src/key.toml": '[env]\nTOKEN = "not for workers"\n'})
+    flags = ["--requirements=shop", "--secret=shop/src/key.toml"]
+    ran = subprocess.run([binary(), "each", __file__, *flags, "--", "true"], capture_output=True)
+    assert ran.returncode == 2 and b"would send the secret" in ran.stderr
 
 
 def test_only_flows_with_tables_need_pyarrow() -> None:
@@ -219,7 +246,7 @@ def test_line_that_only_pip_refuses_is_named(line: str) -> None:
     wheel("lantern", "2")
     wheel("lantern_oil", "1")
     log = install(packed(["-f wheels", "lantern-oil", line]))
-    assert log[-1].startswith(f"cannot install `{line}`: "), log
+    assert log[-1].startswith(f"vivat-installer: cannot install `{line}`: "), log
 
 
 def test_command_line_has_every_module_that_reads_requirements() -> None:

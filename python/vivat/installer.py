@@ -2,6 +2,8 @@
 
 It is the main program of the archive that `requirements.py` packs, so it imports nothing of this
 package. Workers pass on its status and its last line, whose first words the command line knows.
+
+Any edit of this file changes the archive, so workers install again and `reuse` keeps no result.
 """
 
 from __future__ import annotations
@@ -22,6 +24,7 @@ from typing import Any, NamedTuple
 
 FOLDER = "environment"
 PLAN = "plan.json"
+_FAILURE = "vivat-installer: cannot install"
 _STAGE = "stage"
 _LIST = "requirements.txt"
 _FLAGS = "--no-input --no-cache-dir --disable-pip-version-check --no-warn-conflicts"
@@ -100,7 +103,7 @@ def main() -> None:
         for name, choices in plan["needed"].items():
             _install_needed(plan, name, choices)
     except _PipFailed as error:
-        sys.exit(f"cannot install {without_passwords(str(error))}")
+        sys.exit(f"{_FAILURE} {without_passwords(str(error))}")
 
     if glob.glob(f"{FOLDER}/*.pth"):
         with open(f"{FOLDER}/sitecustomize.py", "a", encoding="utf-8") as file:
@@ -118,7 +121,7 @@ def _prepare_pip() -> None:
         bundled = spec and glob.glob(f"{os.path.dirname(spec.origin or '')}/_bundled/pip-*.whl")
         bundled = bundled or glob.glob("/usr/share/python-wheels/pip-*.whl")
         if not bundled:
-            sys.exit(f"cannot install packages: {sys.executable} has neither pip nor ensurepip")
+            sys.exit(f"{_FAILURE} packages: {sys.executable} has neither pip nor ensurepip")
         os.environ["PYTHONPATH"] = os.pathsep.join(bundled)
     # The worker's pip.conf may ask for the first two, which do not go with --target.
     os.environ.update(PIP_USER="0", PIP_REQUIRE_VIRTUALENV="0", PIP_ROOT_USER_ACTION="ignore")

@@ -169,6 +169,8 @@ class JobFile:
         files[0].touch(0o600 if shared == directory else 0o644)
         files[0].write_bytes(packed)
         if self.options.get("requirements"):
+            if "setup" in parameters and self.options["requirements"] is self.cluster.requirements:
+                raise usage("param='setup=...' would drop the requirements", "add requirements=[]")
             files.append(installer)
             parameters.setdefault("setup", json.dumps([python, installer.name]))
             parameters["env.VIVAT_REQUIREMENTS"] = "1"

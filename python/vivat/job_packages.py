@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from vivat import installer, requirements, sinks
 from vivat.batches import Batching
+from vivat.command import user_depth
+from vivat.errors import Remark
 from vivat.groups import GroupMapping
 from vivat.plan import Branching, Flattening, Operation, Plan
 from vivat.secret_values import check_contents
@@ -32,8 +35,10 @@ def pack(
     if is_own_python:
         # Then jobs with and without tables share one installation.
         added = {name for name in added if not _is_usable(name)}
-    if withheld is not None and packages.projects:
-        check_contents(packages.files.values(), withheld)
+    if withheld is not None:
+        check_contents(packages.contents(), withheld)
+    for kind, text in packages.remarks.items():
+        warnings.warn(Remark(f"warning: {text}", kind), stacklevel=user_depth())
     requirements.pack(packages, sorted(added), archive)
     return requirements.names(packages)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -17,6 +18,14 @@ from vivat.installer import installed, normalized
 from vivat.requirement_lines import Packages, Requirement, all_of, checked, existing, with_marker
 
 Table = Mapping[str, Any]
+
+# The settings that may name files for a build.
+_BUILD_TABLES = (
+    *("build-system", "project.readme", "project.license", "project.license-files"),
+    *("tool.setuptools", "tool.setuptools_scm", "tool.hatch.build", "tool.hatch.version"),
+    *("tool.hatch.metadata", "tool.poetry.packages", "tool.poetry.include", "tool.poetry.readme"),
+    *("tool.flit", "tool.pdm.build", "tool.pdm.version", "tool.maturin", "tool.uv.build-backend"),
+)
 
 
 def read_toml(file: Path) -> dict[str, Any]:
@@ -72,6 +81,10 @@ class Pyproject:
         self._project = self.tables.get("project", {})
         self._poetry = table_at(self.tables, "tool.poetry")
         self.name = normalized(self._project.get("name") or self._poetry.get("name", ""))
+
+    def build_tables(self) -> str:
+        """Returns the settings of the build as JSON."""
+        return json.dumps([table_at(self.tables, path) for path in _BUILD_TABLES], indent=1)
 
     def is_dynamic(self) -> bool:
         """Returns true if only a build tells the dependencies."""
@@ -167,7 +180,7 @@ class Pyproject:
         raise usage(f"{self.file}: the workspace has no member {name!r}")
 
     def add_indexes(self, packages: Packages, used: Collection[str]) -> None:
-        """Adds the indexes. An explicit one counts only if its name is `used`."""
+        """Adds indexes and constraints. An explicit index counts only if its name is `used`."""
         uv = {**table_at(self._workspace().tables, "tool.uv"), **table_at(self.tables, "tool.uv")}
         places = [("--find-links", place) for place in uv.get("find-links", ())]
         for key in ("index-url", "extra-index-url"):
@@ -186,6 +199,17 @@ class Pyproject:
             packages.add_option(f"{option} {place}")
         if uv.get("no-index"):
             packages.add_option("--no-index")
+        for line in uv.get("constraint-dependencies", ()):
+            packages.constraints.append(checked(line, str(self.file)).text)
+
+        differences = []
+        if any(used) or any(option == "--extra-index-url" for option, _ in places):
+            differences.append("takes a higher version from any index, also for a private package")
+        if uv.get("override-dependencies"):
+            differences.append("ignores override-dependencies")
+        if differences:
+            text = f"{self.file}: pip {', and '.join(differences)}; name the lock file instead"
+            packages.remarks["package-sources"] = text
 
 
 def _poetry_lines(dependencies: Table) -> Iterator[tuple[str, Table]]:
@@ -280,7 +304,7 @@ def add_sources(packages: Packages, folder: Path, extras: Sequence[str], marker:
     name = project.name or normalized(re.sub(r"[^\w.-]", "-", folder.resolve().name))
     inner = f"{packages.folder_for(folder)}/{name}"
     packages.projects[with_marker(f"./{inner}{_brackets(extras)}", marker)] = name
-    for file in project_files.sources(folder):
+    for file in project_files.sources(folder, name, project.build_tables()):
         path = f"{inner}/{file.relative_to(folder)}"
         packages.files[path] = file.read_bytes()
         if os.access(file, os.X_OK):

@@ -135,7 +135,11 @@ class Reader:
             raise usage(f"{path} includes itself", "remove the line with -r or -c that leads back")
         else:
             inner = replace(self, base=path.parent, above=(*self.above, path.resolve()))
+            known = len(self.packages.lines)
             inner.add_text(_text(path), str(path))
+            added = self.packages.lines[known:]
+            if not self.above and all(re.search("--(require-)?hash", line) for line in added):
+                self.packages.hashed.update(added)
 
     def _add_described(self, path: Path, extras: list[str], marker: str) -> None:
         """Adds a project, its dependencies alone, or a lock file."""

@@ -85,6 +85,8 @@ class Packages:
 
     # pip finds the dependencies of these.
     lines: list[str] = field(default_factory=list)
+    # Those of the lines that come from files in which every line has hashes.
+    hashed: set[str] = field(default_factory=set)
     # These come from lock files, which list all dependencies.
     locked: list[str] = field(default_factory=list)
     constraints: list[str] = field(default_factory=list)
@@ -101,6 +103,8 @@ class Packages:
     has_dynamic_project: bool = False
     files: dict[str, bytes] = field(default_factory=dict)
     executables: list[str] = field(default_factory=list)
+    # Texts for the user, by their kinds.
+    remarks: dict[str, str] = field(default_factory=dict)
     _folders: dict[Path, str] = field(default_factory=dict)
 
     def folder_for(self, path: Path) -> str:
@@ -119,6 +123,14 @@ class Packages:
         """Adds an option once."""
         if line not in self.options:
             self.options.append(line)
+
+    def text(self) -> str:
+        """Returns all lines and addresses."""
+        return "\n".join(self.lines + self.locked + self.constraints + self.options + self.links)
+
+    def contents(self) -> list[bytes]:
+        """Returns all that leaves this machine."""
+        return [self.text().encode(), *self.files.values()]
 
     def named(self) -> list[Requirement]:
         """Returns the requirements that have a name."""

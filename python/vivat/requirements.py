@@ -28,12 +28,14 @@ from vivat import installer, package_versions
 from vivat.errors import VivatError, usage
 from vivat.project_files import is_project
 from vivat.requirement_files import Reader, split_path
-from vivat.requirement_lines import Packages
+from vivat.requirement_lines import Packages, parse
 
 Requirements = Union[str, os.PathLike[str], Iterable[Union[str, os.PathLike[str]]]]
 
 # What will do if the client's version of a package that Vivat adds is not to be had.
 RANGES = {"pyarrow": "pyarrow>=14", "mrjob": "mrjob==0.7.4", "setuptools": "setuptools<81"}
+# Shorter values occur by chance.
+_SECRET_BYTES_MIN = 8
 _LOG_LINES_SHOWN = 20
 _INSTALL_SECONDS_MAX = 2 * 3600
 
@@ -41,7 +43,9 @@ _INSTALL_SECONDS_MAX = 2 * 3600
 def read(requirements: Requirements, base: Path = Path()) -> Packages:
     """Reads a path, or a list of lines and paths."""
     with _reading(base) as reader:
-        if isinstance(requirements, (str, os.PathLike)):
+        if isinstance(requirements, str) and (line := parse(requirements)) and line.versions:
+            reader.add_line(requirements, "requirements")
+        elif isinstance(requirements, (str, os.PathLike)):
             reader.add_path(os.fspath(requirements), "requirements")
         else:
             lines = [
@@ -56,7 +60,7 @@ def _reading(base: Path) -> Iterator[Reader]:
     packages = Packages()
     try:
         yield Reader(packages, base)
-    except OSError as error:
+    except (OSError, subprocess.TimeoutExpired) as error:
         raise usage(f"cannot read the requirements: {error}") from None
     if any("--hash" in line for line in packages.lines):
         # Such a list is complete, and pip takes no lines without hashes beside it.
@@ -71,6 +75,11 @@ def _reading(base: Path) -> Iterator[Reader]:
     # An index may have another package with the name of a local project.
     for name in packages.projects.values():
         packages.remove(name)
+    if found := re.search(r"://[^/\s:]*:(?!\$\{)[^/\s]+@([\w.-]+)", packages.text()):
+        packages.remarks["plain-secret"] = (
+            f"the requirements have a password for {found[1]}, which travels with the job: "
+            "put it into the workers' pip.conf instead"
+        )
 
 
 def names(packages: Packages) -> list[str]:
@@ -120,16 +129,18 @@ def _choices(name: str) -> list[str]:
 
 
 def _batches(packages: Packages) -> Iterator[dict[str, list[str]]]:
-    """Yields the runs of pip. In one run, all lines have hashes or none has."""
+    """Yields the runs of pip. pip refuses one in which only some lines have hashes."""
     of_lock = ["--no-deps"] if packages.lock_needs_index else ["--no-deps", "--no-index"]
+    constrained = ["--constraint=constraints.txt"]
     lines, projects = packages.lines, list(packages.projects)
     if packages.has_dynamic_project:
         lines, projects = lines + projects, []
     for batch, flags in (
         ([line for line in packages.locked if "--hash" in line], of_lock),
         ([line for line in packages.locked if "--hash" not in line], of_lock),
+        ([line for line in lines if line in packages.hashed], constrained),
         (projects, ["--no-deps"]),
-        (lines, ["--constraint=constraints.txt"]),
+        ([line for line in lines if line not in packages.hashed], constrained),
     ):
         if batch:
             yield {"lines": list(dict.fromkeys(batch)), "flags": flags}
@@ -140,22 +151,26 @@ def main() -> None:
     folder, request = Path(sys.argv[0]), json.loads(sys.argv[1])
     try:
         if "pack" in request:
-            answer = _pack_flags(request["pack"], request["needed"], folder / "installer.zip")
+            answer = _pack_flags(request, folder / "installer.zip")
         else:
             answer = {"path": str(_install_here(Path(request["install"]).absolute()))}
     except VivatError as error:
         answer = {"message": error.message, "hint": error.hint, "exit": error.exit}
+    except (OSError, subprocess.TimeoutExpired) as error:
+        answer = {"message": f"cannot prepare the packages here: {error}", "hint": "", "exit": 1}
     (folder / "answer.json").write_text(json.dumps(answer))
 
 
-def _pack_flags(values: list[str], needed: list[str], archive: Path) -> dict[str, Any]:
+def _pack_flags(request: dict[str, list[str]], archive: Path) -> dict[str, Any]:
     with _reading(Path()) as reader:
-        for value in values:
+        for value in request["pack"]:
             path = split_path(value)[0]
             if path and (os.path.isfile(path) or is_project(Path(path))):
                 reader.add_path(value, "--requirements")
             else:
                 reader.add_line(value.strip(), "--requirements")
+    _refuse_secrets(reader.packages, request["secrets"])
+    needed = request["needed"]
     if "mrjob" in needed and sys.version_info >= (3, 12):
         # mrjob imports distutils, which only setuptools still has.
         needed = [*needed, "setuptools"]
@@ -165,9 +180,21 @@ def _pack_flags(values: list[str], needed: list[str], archive: Path) -> dict[str
     for requirement in reader.packages.named():
         if pin := re.fullmatch(r"===?\s*([^*,]+)", requirement.versions):
             pins.setdefault(requirement.name, []).append(pin[1])
-    differences = package_versions.pinned_differences(pins)
-    remark = f"warning: {package_versions.remark(differences)}" if differences else None
-    return {"path": str(archive), "remark": remark}
+    if differences := package_versions.pinned_differences(pins):
+        reader.packages.remarks["other-versions"] = package_versions.remark(differences)
+    return {"path": str(archive), "remarks": reader.packages.remarks}
+
+
+def _refuse_secrets(packages: Packages, secrets: list[str]) -> None:
+    """Refuses to send the variable or the file that a `--secret` names."""
+    contents = packages.contents()
+    for secret in secrets:
+        files = filter(os.path.isfile, [secret, f"{secret}.toml"])
+        values = [Path(file).read_bytes().strip() for file in files]
+        for value in [*values, os.fsencode(os.environ.get(secret, ""))]:
+            if len(value) >= _SECRET_BYTES_MIN and any(value in content for content in contents):
+                hint = "move it out of the project's packages, or let Git ignore its file"
+                raise usage(f"the requirements would send the secret {secret} along", hint)
 
 
 def _install_here(archive: Path) -> Path:

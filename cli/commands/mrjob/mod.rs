@@ -31,7 +31,7 @@ pub async fn mrjob(app: &App, mut args: MrjobArgs, given: &FlagSources<'_>) -> R
     let scratch = TemporaryDir::for_job(app.cluster.is_some(), "vivat-mrjob-")?;
     let near = is_near(app).await?;
     let python = args.python.as_deref().unwrap_or(requirements::PYTHON);
-    let packages = Requirements::read(&args.requirements, python, &["mrjob"])?;
+    let packages = Requirements::read(&args.requirements, python, &["mrjob"], &args.job)?;
     let question = Question {
         python: args.python.clone(),
         script: args.script.clone(),

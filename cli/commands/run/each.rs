@@ -48,7 +48,7 @@ pub fn draft(app: &App, mut args: EachArgs, given: &FlagSources<'_>) -> Result<D
     }
     add_parameters(&mut args.job.params, &args.command, args.stdout);
     let python = requirements::interpreter(&args.command);
-    let packages = Requirements::read(&args.requirements, python, &[])?;
+    let packages = Requirements::read(&args.requirements, python, &[], &args.job)?;
     if packages.is_some() {
         requirements::add_setup(&mut args.job.params, &[python.to_owned()])?;
     }

@@ -12,7 +12,8 @@ pub(crate) const HINT: &str = "correct the requirements. If they are right, chec
     reach their index: see docs/python-packages.md";
 
 const STATUS_PREFIX: &str = "installing packages";
-const FAILURE_PREFIX: &str = "cannot install ";
+/// Stands before the error. A user's own `setup` may also say "cannot install".
+const FAILURE_MARK: &str = "vivat-installer: ";
 
 /// Returns true if workers may have to install something for the job.
 pub fn is_possible(job: &JobView) -> bool {
@@ -34,5 +35,5 @@ pub fn error(cause: &FailureCause) -> Option<&str> {
         return None;
     };
     let after_role = detail.strip_prefix(SETUP_PARAMETER)?;
-    Some(&after_role[after_role.find(FAILURE_PREFIX)?..])
+    Some(after_role.split_once(FAILURE_MARK)?.1)
 }
