@@ -46,7 +46,7 @@ def in_spark(context, path, rounds, partitions=None):
         _, (targets, rank) = joined
         return [(target, rank / len(targets)) for target in targets]
 
-    # With a number of partitions, links and ranks keep the same ones, and the join needs no shuffle.
+    # With a number, links and ranks keep the same partitions, and the join needs no shuffle.
     groups = context.textFile(path).map(str.split).groupByKey(partitions)
     links = groups.mapValues(lambda targets: list(set(targets))).cache()
     ranks = links.mapValues(lambda _: 1.0)
