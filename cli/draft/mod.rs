@@ -232,6 +232,13 @@ impl Draft {
         ))
     }
 
+    /// Returns true if a side file ends with this command, so that a cluster needs a copy.
+    pub fn has_temporary_side_file(&self) -> bool {
+        self.side_files
+            .iter()
+            .any(|(_, place)| piped::is_piped(Path::new(&place.path)))
+    }
+
     /// Returns the paths that are local to this machine.
     pub fn files_of_this_host(&self) -> impl Iterator<Item = &Path> {
         let side_files = self.side_files.iter().map(|(_, place)| place);

@@ -296,3 +296,12 @@ def test_each_finds_the_programs_of_its_packages_in_any_directory() -> None:
     words = [binary(), "each", __file__, f"--requirements={wheel('lantern', '2')}", "--"]
     ran = subprocess.run([*words, "sh", "-c", "cd / && lantern"], capture_output=True, text=True)
     assert ran.stdout == "lantern 2\n", ran.stderr
+
+
+@pytest.mark.slow
+def test_cluster_gets_a_copy_of_the_installer_and_reuses_results(cluster: vivat.Cluster) -> None:
+    flags = [f"--requirements={wheel('lantern', '2')}", "--output=out", "--stdout=a", "--reuse"]
+    words = [binary(), *cluster._flags, "each", __file__, *flags, "--", "lantern"]
+    for expected in ("1 input done", "1 reused"):
+        said = subprocess.run(words, capture_output=True, text=True).stderr
+        assert "upload-" in said and expected in said, said

@@ -140,7 +140,7 @@ async fn run_watched(
         };
         let page = page(app, &client, ui).await?;
         let transfer = repeat::transfer(&draft, transfer);
-        let result = if transfer == Transfer::Nothing {
+        let result = if transfer == Transfer::Nothing && !draft.has_temporary_side_file() {
             run.run(&draft, &mut interrupt).await
         } else {
             run.run_copying(&mut draft, transfer, &mut interrupt).await
