@@ -64,11 +64,13 @@ pub async fn follow(
     interrupt: &mut Interrupt,
 ) -> Result<Ended, Failure> {
     let mut changes = Changes::start(client.clone(), job);
-    let mut delays = Delays::start(client.clone(), job);
-    let mut remarks = Remarks::start(client.clone(), job);
+    let mut delays =
+        Poller::start(|wanted, sender| poll_delays(client.clone(), job, wanted, sender));
+    let mut remarks =
+        Poller::start(|wanted, sender| poll_remarks(client.clone(), job, wanted, sender));
     let leadership = client.leadership();
     // Without a timeout, the deadline is in effect never reached.
-    let limit = timeout.map_or(Duration::MAX, |it| it.0);
+    let limit = timeout.map_or(Duration::MAX, |span| span.0);
     let deadline = tokio::time::sleep(limit);
     tokio::pin!(deadline);
     let mut ticks = tokio::time::interval(TICK);
@@ -148,85 +150,79 @@ impl Drop for Changes {
     }
 }
 
-/// Asks for the remarks that cannot wait for the job's end. They need the statuses of its running
-/// tasks, which a watch lacks.
-struct Remarks {
+/// A task that asks the leader about the job while its answers are wanted. It ends when dropped.
+struct Poller<T> {
     is_wanted: watch::Sender<bool>,
-    queue: mpsc::Receiver<Remark>,
+    queue: mpsc::Receiver<T>,
     task: JoinHandle<()>,
 }
 
-impl Remarks {
-    fn start(client: LeaderClient, job: JobId) -> Self {
-        let (is_wanted, mut wanted) = watch::channel(false);
+impl<T> Poller<T> {
+    fn start<F>(poll: impl FnOnce(watch::Receiver<bool>, mpsc::Sender<T>) -> F) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (is_wanted, wanted) = watch::channel(false);
         let (sender, queue) = mpsc::channel(1);
-        let task = tokio::spawn(async move {
-            while wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
-                tokio::time::sleep(REMARK_PAUSE).await;
-                // An error is left to the watch of the job, which meets it too.
-                let Ok(view) = client.get_job(job).await else {
-                    continue;
-                };
-                for remark in slow_joins::remarks(&view) {
-                    if sender.send(remark).await.is_err() {
-                        return;
-                    }
-                }
-            }
-        });
         Self {
             is_wanted,
             queue,
-            task,
+            task: tokio::spawn(poll(wanted, sender)),
         }
     }
 }
 
-impl Drop for Remarks {
+impl<T> Drop for Poller<T> {
     fn drop(&mut self) {
         self.task.abort();
+    }
+}
+
+/// Asks for the remarks that cannot wait for the job's end. They need the statuses of its running
+/// tasks, which a watch lacks.
+async fn poll_remarks(
+    client: LeaderClient,
+    job: JobId,
+    mut wanted: watch::Receiver<bool>,
+    sender: mpsc::Sender<Remark>,
+) {
+    while wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
+        tokio::time::sleep(REMARK_PAUSE).await;
+        // An error is left to the watch of the job, which meets it too.
+        let Ok(view) = client.get_job(job).await else {
+            continue;
+        };
+        for remark in slow_joins::remarks(&view) {
+            if sender.send(remark).await.is_err() {
+                return;
+            }
+        }
     }
 }
 
 /// Asks what holds the job up: a store's last answer, or the attempts that have stalled. A job's
-/// view has only a word for that. A job that is not held up causes no call.
-struct Delays {
-    is_wanted: watch::Sender<bool>,
-    /// The lines of each answer that differs from the one before.
-    queue: mpsc::Receiver<Vec<String>>,
-    task: JoinHandle<()>,
-}
-
-impl Delays {
-    fn start(client: LeaderClient, job: JobId) -> Self {
-        let (is_wanted, mut wanted) = watch::channel(false);
-        let (sender, queue) = mpsc::channel(1);
-        let task = tokio::spawn(async move {
-            let (mut pause, mut last) = (DELAY_PAUSE_MIN, Vec::new());
-            while wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
-                let lines = delay_lines(&client, job).await;
-                if lines != last && sender.send(lines.clone()).await.is_err() {
-                    return;
-                }
-                tokio::time::sleep(pause).await;
-                (pause, last) = if *wanted.borrow() {
-                    (DELAY_PAUSE_MAX.min(pause * 2), lines)
-                } else {
-                    (DELAY_PAUSE_MIN, Vec::new())
-                };
-            }
-        });
-        Self {
-            is_wanted,
-            queue,
-            task,
+/// view has only a word for that. Sends the lines of each answer that differs from the one before.
+async fn poll_delays(
+    client: LeaderClient,
+    job: JobId,
+    mut wanted: watch::Receiver<bool>,
+    sender: mpsc::Sender<Vec<String>>,
+) {
+    let mut pause = DELAY_PAUSE_MIN;
+    let mut last = Vec::new();
+    while wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
+        let lines = delay_lines(&client, job).await;
+        if lines != last && sender.send(lines.clone()).await.is_err() {
+            return;
         }
-    }
-}
-
-impl Drop for Delays {
-    fn drop(&mut self) {
-        self.task.abort();
+        tokio::time::sleep(pause).await;
+        if *wanted.borrow() {
+            pause = DELAY_PAUSE_MAX.min(pause * 2);
+            last = lines;
+        } else {
+            pause = DELAY_PAUSE_MIN;
+            last.clear();
+        }
     }
 }
 

@@ -27,8 +27,8 @@ const INPUT_BYTES: usize = 2 * 1024 * 1024;
 /// How soon after a job's end a client must be told of it over a healed link.
 const TOLD_WITHIN: Duration = Duration::from_secs(15);
 /// Larger than the requests that precede a submission, which ask for its key and for the workers.
-/// They have about 1,350 bytes. The test makes the submission long, so that it adds 1,000.
-const SUBMISSION_BYTES_MIN: u64 = 1_750;
+/// They have about 780 bytes. The test makes the submission long, so that it adds 1,000.
+const SUBMISSION_BYTES_MIN: u64 = 1_300;
 
 /// For each rule, runs a job, applies the rule to the links in the middle of it, and checks
 /// the job.

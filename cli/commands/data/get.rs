@@ -70,6 +70,18 @@ pub async fn cat(app: &App, name: &str) -> Result<(), Failure> {
     printing.await?
 }
 
+/// Returns true if what [`cat`] would print starts with `prefix`. Stops reading once that is known.
+pub async fn starts_with(app: &App, name: &str, prefix: &[u8]) -> Result<bool, Failure> {
+    let mut reader = open(&app.client()?, name).await?.reader;
+    let mut start = Vec::new();
+    while start.len() < prefix.len()
+        && let Some(bytes) = reader.next().await?
+    {
+        start.extend_from_slice(&bytes);
+    }
+    Ok(start.starts_with(prefix))
+}
+
 /// Fetches a dataset to a path that does not exist yet.
 pub async fn get(app: &App, name: &str, dest: &Path) -> Result<(), Failure> {
     let began = std::time::Instant::now();

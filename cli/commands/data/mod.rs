@@ -9,7 +9,7 @@ mod sources;
 mod table;
 pub mod uploads;
 
-pub use get::{Download, cat, download, get};
+pub use get::{Download, cat, download, get, starts_with};
 pub use put::{put, put_sources};
 pub use sources::{Origin, Source, Sources};
 pub use table::{fetch_parts, get_table};

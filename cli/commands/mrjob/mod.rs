@@ -18,6 +18,7 @@ use crate::app::App;
 use crate::args::FlagSources;
 use crate::args::job::ProgramArgs;
 use crate::args::mrjob::MrjobArgs;
+use crate::commands::run::repeat;
 use crate::draft::{Draft, paths};
 use crate::process::temporary::TemporaryDir;
 use printing::Printing;
@@ -97,6 +98,7 @@ async fn draft(
     };
     let mut draft = Draft::sized(app, what, &args.job, given, here).await?;
     draft.request.ignore_directory(scratch);
+    repeat::look_up(app, &mut draft).await?;
     // The script's own number of reducers overrides the flag, because the result may depend on it.
     // The flag is for steps that set none.
     for (step, reducers) in draft.steps.iter_mut().zip(&text.reducers) {

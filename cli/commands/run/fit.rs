@@ -53,7 +53,7 @@ pub async fn fit_to_workers(app: &App, draft: &mut Draft) -> Result<(), Failure>
     let has_needs = draft
         .steps
         .iter()
-        .any(|it| !Resources::from_step(it).is_empty());
+        .any(|step| !Resources::from_step(step).is_empty());
     if !(draft.has_typed_programs() || draft.reuses() || has_needs) {
         return Ok(());
     }
@@ -186,7 +186,7 @@ pub async fn replaced_dataset(
     let Some(name) = draft
         .output
         .as_ref()
-        .and_then(|it| it.path.strip_prefix(SCHEME))
+        .and_then(|place| place.path.strip_prefix(SCHEME))
     else {
         return Ok(None);
     };

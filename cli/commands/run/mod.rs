@@ -55,7 +55,11 @@ pub type OnEnd<'a> = dyn Fn(&JobView) -> Result<(), Failure> + 'a;
 pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
     // A sequential job runs in this process, even if a cluster is named.
     let app = &App {
-        cluster: app.cluster.clone().filter(|_| !args.sequential),
+        cluster: if args.sequential {
+            None
+        } else {
+            app.cluster.clone()
+        },
         ..app.clone()
     };
     let mut draft = Draft::sized(app, args.what, &args.job, given, &paths::current_dir()?).await?;
@@ -77,14 +81,15 @@ pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<()
     let has_result = ran
         .as_ref()
         .err()
-        .is_none_or(|it| it.exit == exit::INPUTS_FAILED);
-    if let Some(written) = written.filter(|_| has_result) {
+        .is_none_or(|failure| failure.exit == exit::INPUTS_FAILED);
+    if has_result && let Some(written) = written {
         written.write(app).await?;
     }
     ran
 }
 
 /// Runs a drafted job. `ended` reports its end, and returns a failure if it did not succeed.
+/// The draft must have been through [`repeat::look_up`].
 ///
 /// # Errors
 ///
@@ -113,7 +118,6 @@ async fn run_watched(
     if app.cluster.is_none() {
         prepare_embedded(app, &mut draft)?;
     }
-    repeat::look_up(app, &mut draft).await?;
     if let Some(record) = draft.earlier.filter(|record| record.is_forgotten) {
         return repeat::end_forgotten(app, &draft, record).await;
     }
@@ -175,10 +179,10 @@ async fn run_watched(
 
 /// Serves the pages if they are wanted.
 async fn page(app: &App, client: &LeaderClient, ui: bool) -> Result<Option<PageServer>, Failure> {
-    match ui {
-        true => Ok(Some(serve_in_background(app, client).await?)),
-        false => Ok(None),
+    if !ui {
+        return Ok(None);
     }
+    Ok(Some(serve_in_background(app, client).await?))
 }
 
 /// Keeps serving the pages until Ctrl-C, if standard error is a terminal.
@@ -198,11 +202,10 @@ fn prepare_embedded(app: &App, draft: &mut Draft) -> Result<(), Failure> {
         app.note(&format!("no notification is sent: {REASON}"));
     }
     if repeat::lasting_key(draft).is_some() {
-        let (kind, text) = (
-            "key-not-kept",
-            format!("--key prevents no second run: {REASON}"),
-        );
-        app.note_own(Remark { kind, text });
+        app.note_own(Remark {
+            kind: "key-not-kept",
+            text: format!("--key prevents no second run: {REASON}"),
+        });
     }
     Ok(())
 }
@@ -316,7 +319,7 @@ impl Run<'_> {
         transfer: Transfer,
         interrupt: &mut Interrupt,
     ) -> Result<(JobView, Option<Fetch>), Failure> {
-        let (app, client) = (self.app, self.client);
+        let Self { app, client, .. } = *self;
         let mut reupload = Reupload::new(draft);
         loop {
             let (submitted, fetched) =
@@ -375,8 +378,9 @@ impl Run<'_> {
         }
         let mut job = job.clone();
         if draft.output.is_none() || draft.is_interim {
-            let file = draft.final_file.clone().map(|it| (it.display, it.path));
-            (job.output, job.output_path) = file.unwrap_or_default();
+            let file = draft.final_file.as_ref();
+            job.output = file.map(|file| file.display.clone()).unwrap_or_default();
+            job.output_path = file.map(|file| file.path.clone()).unwrap_or_default();
         }
         // Programs read failures and progress from standard error, and expect only JSON beside
         // them.
@@ -429,7 +433,9 @@ impl Run<'_> {
             self.tell_place(draft, &job.output);
         } else if shows_rounds(draft) {
             self.show_rounds(&job)?;
-        } else if let Some(path) = spec.output.path().filter(|_| !self.app.print.is_json()) {
+        } else if !self.app.print.is_json()
+            && let Some(path) = spec.output.path()
+        {
             // If the key was used before, this is an earlier job, with its own output.
             let place = if submitted.created {
                 path
@@ -475,8 +481,8 @@ impl Run<'_> {
         time_left: Option<TimeSpan>,
         interrupt: &mut Interrupt,
     ) -> Result<JobView, Failure> {
-        let (app, progress) = (self.app, Progress::new(self.app));
-        match follow(app, self.client, job, time_left, progress, interrupt).await? {
+        let progress = Progress::new(self.app);
+        match follow(self.app, self.client, job, time_left, progress, interrupt).await? {
             Ended::Final(view) => Ok(*view),
             Ended::Interrupted if self.embedded.is_some() => Err(interrupted("the job")),
             Ended::Interrupted => {

@@ -5,8 +5,6 @@
 //! its job. One that it writes to a file or folder stays until it is written. So a repeated line
 //! finishes what a killed one has left, and writes no result twice.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -27,11 +25,13 @@ use super::reupload::further_keys;
 use super::transfer::Transfer;
 use crate::app::App;
 use crate::commands::data::{self, uploads};
-use crate::commands::result::table_file;
 use crate::draft::Draft;
 use crate::draft::paths::Location;
 use crate::draft::request::Request;
 use crate::process::terminal;
+
+/// The first bytes of every Parquet file.
+const PARQUET_MAGIC: &[u8] = b"PAR1";
 
 /// Returns a key that only makes the tries of one command safe.
 pub fn once_key() -> String {
@@ -40,17 +40,20 @@ pub fn once_key() -> String {
 
 /// Returns the key with which the user may repeat the line.
 pub fn lasting_key(draft: &Draft) -> Option<&str> {
-    draft.key.as_deref().filter(|_| !draft.request.is_unique())
+    if draft.request.is_unique() {
+        return None;
+    }
+    draft.key.as_deref()
 }
 
-/// Sets [`Draft::earlier`] if the same line has submitted a job before.
+/// Sets [`Draft::earlier`] if the same line has submitted a job before. A command calls this once,
+/// as soon as its request is complete.
 ///
 /// # Errors
 ///
 /// If there is no leader.
 pub async fn look_up(app: &App, draft: &mut Draft) -> Result<(), Failure> {
     if app.cluster.is_some()
-        && draft.earlier.is_none()
         && let Some(key) = lasting_key(draft)
     {
         draft.earlier = find(&app.client()?, key, &draft.request).await?;
@@ -68,7 +71,8 @@ pub async fn find(
     key: &str,
     request: &Request,
 ) -> Result<Option<KeyRecord>, Failure> {
-    let (hash, mut found) = (request.hash(), None);
+    let hash = request.hash();
+    let mut found = None;
     // If a job has failed because its upload was lost, another has taken its place.
     for key in std::iter::once(key.to_owned()).chain(further_keys(key)) {
         let Some(record) = client.find_key(&key, &hash).await? else {
@@ -87,8 +91,11 @@ pub async fn find(
 
 /// Returns the file or folder that has the result after the command, unless it is printed.
 pub fn lasting_place(draft: &Draft) -> Option<&Location> {
-    let output = draft.output.as_ref().filter(|_| !draft.is_interim);
-    let place = draft.final_file.as_ref().or(output)?;
+    let place = match &draft.final_file {
+        Some(file) => file,
+        None if draft.is_interim => return None,
+        None => draft.output.as_ref()?,
+    };
     (!is_temporary_result(&place.path)).then_some(place)
 }
 
@@ -153,7 +160,10 @@ pub async fn resume(
     }
 
     let is_fetched = waits && matches!(spec.output, OutputLocation::Dataset { name: None });
-    let Some(place) = draft.output.clone().filter(|_| is_fetched) else {
+    if !is_fetched {
+        return Ok((submitted, None));
+    }
+    let Some(place) = draft.output.clone() else {
         return Ok((submitted, None));
     };
     if view.state == JobState::Succeeded {
@@ -263,21 +273,13 @@ pub async fn end_forgotten(app: &App, draft: &Draft, record: KeyRecord) -> Resul
         return Err(result_gone(record.job));
     }
     // The first line may have asked for Parquet, to show it on a terminal.
-    if draft.steps.last().is_some_and(query::is_query) && is_parquet(app, &name).await? {
+    if draft.steps.last().is_some_and(query::is_query)
+        && data::starts_with(app, &name, PARQUET_MAGIC).await?
+    {
         return Err(not_fetched(record.job));
     }
     tell_forgotten(app, draft, record)?;
     data::cat(app, &name).await
-}
-
-async fn is_parquet(app: &App, dataset: &str) -> Result<bool, Failure> {
-    let scratch = table_file::scratch()?;
-    let parts = data::fetch_parts(app, dataset, scratch.path()).await?;
-    Ok(parts.iter().any(|part| {
-        let mut magic = [0; 4];
-        let read = File::open(part).and_then(|mut file| file.read_exact(&mut magic));
-        read.is_ok() && magic == *b"PAR1"
-    }))
 }
 
 /// Checks that the result of a forgotten job has reached its place on this machine, if it has one.

@@ -36,6 +36,7 @@ pub async fn submit(app: &App, args: SubmitArgs, given: &FlagSources<'_>) -> Res
 }
 
 /// Submits a drafted job and prints its id. If it `waits`, it does so for at most `timeout`.
+/// The draft must have been through [`repeat::look_up`].
 ///
 /// # Errors
 ///
@@ -46,7 +47,6 @@ pub async fn submit_as(
     waits: bool,
     timeout: Option<TimeSpan>,
 ) -> Result<(), Failure> {
-    repeat::look_up(app, &mut draft).await?;
     if let Some(record) = draft.earlier.filter(|record| record.is_forgotten) {
         if waits {
             repeat::check_delivered(app, &draft, record.job).await?;
@@ -80,7 +80,8 @@ pub async fn submit_as(
         }
         let time_left = reupload.time_left(timeout);
         let waiting = async {
-            let (progress, mut interrupt) = (Progress::new(app), Interrupt::new()?);
+            let progress = Progress::new(app);
+            let mut interrupt = Interrupt::new()?;
             let ended = follow(app, &client, id, time_left, progress, &mut interrupt).await?;
             end_of(id, timeout, ended)
         };

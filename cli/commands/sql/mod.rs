@@ -149,7 +149,10 @@ impl<'a> Session<'a> {
         let text = text.trim_start_matches('\u{FEFF}');
         let refused = |mistake: SqlError| Failure::query(mistake.to_string());
         let statements = vivat_table::statements(text).map_err(refused)?;
-        let results = statements.iter().filter(|it| it.has_result()).count();
+        let results = statements
+            .iter()
+            .filter(|statement| statement.has_result())
+            .count();
         if results > 1 && self.given.placeholders.is_some() {
             return Err(several_statements());
         }
@@ -159,7 +162,9 @@ impl<'a> Session<'a> {
                 "{flags} are for one query, not {results}"
             )));
         }
-        let actions = statements.into_iter().map(|it| self.catalog.take(it, text));
+        let actions = statements
+            .into_iter()
+            .map(|statement| self.catalog.take(statement, text));
         for action in actions.collect::<Result<Vec<_>, _>>().map_err(refused)? {
             match action {
                 Action::Run(query) => self.answer(query, self.args).await?,
@@ -217,11 +222,10 @@ impl<'a> Session<'a> {
                 .hint("add --output DEST"));
         }
         let style = self.style.for_query(query.explains);
-        let mut draft = self.draft(query, args, format, has_files)?;
+        let mut draft = self.draft(query, args, format, has_files).await?;
         if args.detach {
             return self.detach(draft).await;
         }
-        repeat::look_up(app, &mut draft).await?;
         let is_parquet = is_printed && take_earlier_format(app, &mut draft).await?;
         // Printing joins parts of text, compressed or not.
         if !is_kept && format != PARQUET && is_printed_to_file() {
@@ -231,7 +235,9 @@ impl<'a> Session<'a> {
         let scratch = is_parquet
             .then(|| table_file::job_scratch(app))
             .transpose()?;
-        let result = scratch.as_ref().map(|it| it.path().join("result"));
+        let result = scratch
+            .as_ref()
+            .map(|scratch| scratch.path().join("result"));
         if let Some(result) = &result {
             draft.output = Some(local_output(result.clone())?);
             draft.is_interim = true;
@@ -254,7 +260,7 @@ impl<'a> Session<'a> {
     async fn write_table(&self, query: Query, args: &SqlArgs) -> Result<(), Failure> {
         let mut args = args.clone();
         let explains = query.explains;
-        if let Some(typed) = args.job.output.as_ref().filter(|_| explains) {
+        if explains && let Some(typed) = &args.job.output {
             let place = paths::Location::parse(typed, "output", &paths::current_dir()?)?;
             args.job.params.push(Param {
                 key: EXPLAIN_INTO.to_owned(),
@@ -268,15 +274,17 @@ impl<'a> Session<'a> {
             );
         }
         let format = args.parts_format.as_deref().unwrap_or(PARQUET);
-        let mut draft = self.draft(query, &args, format, false)?;
-        draft.output.take_if(|_| explains);
+        let mut draft = self.draft(query, &args, format, false).await?;
+        if explains {
+            draft.output = None;
+        }
         if args.detach {
             return self.detach(draft).await;
         }
         run_draft(self.app, draft, args.job.timeout, &check_success).await
     }
 
-    fn draft(
+    async fn draft(
         &self,
         mut query: Query,
         args: &SqlArgs,
@@ -285,7 +293,7 @@ impl<'a> Session<'a> {
     ) -> Result<Draft, Failure> {
         // A job needs an input, also if its query names no table.
         let nothing = query.inputs.is_empty().then(Piped::empty).transpose()?;
-        let paths = nothing.iter().map(|it| it.path().to_string_lossy());
+        let paths = nothing.iter().map(|input| input.path().to_string_lossy());
         query.inputs.extend(paths.map(String::from));
 
         let mut job = args.job.clone();
@@ -325,6 +333,10 @@ impl<'a> Session<'a> {
         if args.parts_format.is_none() {
             // It depends on whether a terminal gets the result.
             draft.request.ignore_parameter(PARTS_FORMAT);
+        }
+        // A schedule submits nothing now.
+        if self.given.placeholders.is_none() {
+            repeat::look_up(self.app, &mut draft).await?;
         }
         Ok(draft)
     }

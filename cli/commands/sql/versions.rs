@@ -22,8 +22,9 @@ use crate::draft::Draft;
 impl Session<'_> {
     /// Only a worker knows the table's retention, so a terminal is asked after its refusal.
     pub(super) async fn vacuum(&self, vacuum: Vacuum) -> Result<(), Failure> {
-        let (app, timeout) = (self.app, self.args.job.timeout);
-        let draft = self.draft_vacuum(&vacuum, self.args.yes)?;
+        let app = self.app;
+        let timeout = self.args.job.timeout;
+        let draft = self.draft_vacuum(&vacuum, self.args.yes).await?;
         if self.args.detach {
             return self.detach(draft).await;
         }
@@ -42,16 +43,11 @@ impl Session<'_> {
         let table = shown(&vacuum.table);
         let question = format!("Delete versions of {table} that its retention would keep?");
         confirm(false, &question).await?;
-        run_draft(
-            app,
-            self.draft_vacuum(&vacuum, true)?,
-            timeout,
-            &check_success,
-        )
-        .await
+        let confirmed = self.draft_vacuum(&vacuum, true).await?;
+        run_draft(app, confirmed, timeout, &check_success).await
     }
 
-    fn draft_vacuum(&self, vacuum: &Vacuum, is_confirmed: bool) -> Result<Draft, Failure> {
+    async fn draft_vacuum(&self, vacuum: &Vacuum, is_confirmed: bool) -> Result<Draft, Failure> {
         let settings = [
             vacuum
                 .retain_hours
@@ -60,6 +56,7 @@ impl Session<'_> {
             is_confirmed.then(|| (YES, true.to_string())),
         ];
         self.draft_operation(Operation::Vacuum, &vacuum.table, settings)
+            .await
     }
 
     pub(super) async fn restore(&self, restore: Restore) -> Result<(), Failure> {
@@ -71,7 +68,9 @@ impl Session<'_> {
             restore.explains.then(|| (DRY_RUN, true.to_string())),
             self.args.yes.then(|| (YES, true.to_string())),
         ];
-        let draft = self.draft_operation(Operation::Restore, &restore.table, settings)?;
+        let draft = self
+            .draft_operation(Operation::Restore, &restore.table, settings)
+            .await?;
         if self.args.detach {
             return self.detach(draft).await;
         }
@@ -90,7 +89,7 @@ impl Session<'_> {
         run_draft(self.app, draft, self.args.job.timeout, &ended).await
     }
 
-    fn draft_operation(
+    async fn draft_operation(
         &self,
         operation: Operation,
         table: &str,
@@ -110,7 +109,7 @@ impl Session<'_> {
             inputs: vec![table.to_owned()],
             ..Query::default()
         };
-        self.draft(query, &args, DELTA, false)
+        self.draft(query, &args, DELTA, false).await
     }
 
     fn print_dry_run(&self, job: &JobView) -> Result<(), Failure> {
