@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from slow_cases import slow, with_slow
 from sql_command import sql_text
-from test_joins import IN_STAGES, Tables
+from witnessed_tables import IN_STAGES, Tables
 
 duckdb = pytest.importorskip("duckdb")
 
@@ -58,13 +59,18 @@ def tables(tmp_path_factory: pytest.TempPathFactory) -> Tables:
     return Tables(folder)
 
 
-@pytest.mark.parametrize("name", QUERIES)
+@pytest.mark.parametrize(
+    "name",
+    with_slow(
+        QUERIES, "moving means of centuries", "guard in a subquery", "nested windows", "nested any"
+    ),
+)
 def test_answer_is_that_of_duckdb(tables: Tables, name: str) -> None:
     expected = [[value.lower() for value in row] for row in tables.expected(QUERIES[name])]
     assert tables.rows(QUERIES[name], "") == sorted(expected)
 
 
-@pytest.mark.parametrize("name", DIVIDED)
+@pytest.mark.parametrize("name", with_slow(DIVIDED, "window over a union"))
 def test_answer_in_stages_is_that_of_duckdb(tables: Tables, name: str) -> None:
     assert tables.rows(DIVIDED[name], "", IN_STAGES) == tables.expected(DIVIDED[name])
 
@@ -73,7 +79,7 @@ def test_answer_in_stages_is_that_of_duckdb(tables: Tables, name: str) -> None:
     ("window", "total"),
     [
         ("ntile(2) over (order by {})", "sum(v)"),
-        ("count(*) over (partition by {} < 0.5)", "round(sum(1e0 / v))::int"),
+        slow("count(*) over (partition by {} < 0.5)", "round(sum(1e0 / v))::int"),
     ],
 )
 def test_random_key_of_a_window_is_drawn_once(tables: Tables, window: str, total: str) -> None:
@@ -83,7 +89,7 @@ def test_random_key_of_a_window_is_drawn_once(tables: Tables, window: str, total
     assert tables.rows(query.format("random()", "many"), "", IN_STAGES) == expected
 
 
-@pytest.mark.parametrize("guard", ["n >= 0 and", "n > 0 or", "id > 0 and"])
+@pytest.mark.parametrize("guard", ["n >= 0 and", slow("n > 0 or"), slow("id > 0 and")])
 def test_condition_that_admits_zero_guards_nothing(tables: Tables, guard: str) -> None:
     query = f"select id from few where {guard} id // n > 1"
     assert "Divide by zero" in sql_text(f"--tables={tables.folder}", query, code=2)

@@ -16,12 +16,14 @@ import pyarrow.parquet
 import pytest
 from deltalake import DeltaTable, QueryBuilder, write_deltalake
 from lake_model import DEADLINE_SECONDS, INTO_LAKE, ORDERS, STRUCK, Operation, started
+from slow_cases import slow
 from waiting import wait_until
 
 import vivat
 from vivat.command import binary
 
 pytestmark = pytest.mark.filterwarnings("ignore::vivat.Remark")
+CHANGE = "select 1 as id, 1 as v"
 
 
 @pytest.fixture(autouse=True)
@@ -146,26 +148,33 @@ def test_absent_column_erases_nothing_but_deletes_need_only_their_key() -> None:
     assert rows() == [(1, None), (2, 2)]
 
 
-def test_unclear_changes_and_flags_commit_nothing() -> None:
-    append(id=[1], v=[0])
-    good = "select 1 as id, 1 as v"
-    for words, message in [
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
         (["from (values (7, 1), (1, 1), (7, 2)) v(id, v)"], "several rows with id = 7"),
-        (["from (values ('7', 1), ('07', 2)) v(id, v)"], "several rows with id = 7"),
+        slow(["from (values ('7', 1), ('07', 2)) v(id, v)"], "several rows with id = 7"),
         (["select null as id, 5 as v"], "`id` is null in the row with id = null, v = 5"),
-        (["select 1 as id, null as v", "--newest-by=v"], "`v` is null"),
+        slow(["select 1 as id, null as v", "--newest-by=v"], "`v` is null"),
         (["select 1.5 as id, 1 as v", "--delete-where=true"], "1.5"),
-        (["select 1 as id"], "lacks `v`"),
-        ([f"{good}, 2 as w", "--newest-by=w", "--delete-where=w = 0"], "--add-columns"),
-        ([good, "--newest-by=w"], "no column `w`"),
-        ([good, "--delete-where=v = ''"], "is null"),
-        ([good, "--delete-where=random() < 2"], "random"),
-        ([good, "--append"], "use one of them"),
-        ([good, "--overwrite"], "use one of them"),
-    ]:
-        assert message in merge(*words, code=2), words
-    assert "1 files" in merge(f"explain {good}")
-    assert "no new version" in merge(f"{good} where false")
+        slow(["select 1 as id"], "lacks `v`"),
+        ([f"{CHANGE}, 2 as w", "--newest-by=w", "--delete-where=w = 0"], "--add-columns"),
+        slow([CHANGE, "--newest-by=w"], "no column `w`"),
+        slow([CHANGE, "--delete-where=v = ''"], "is null"),
+        ([CHANGE, "--delete-where=random() < 2"], "random"),
+        ([CHANGE, "--append"], "use one of them"),
+        slow([CHANGE, "--overwrite"], "use one of them"),
+    ],
+)
+def test_unclear_changes_and_flags_commit_nothing(words: list[str], message: str) -> None:
+    append(id=[1], v=[0])
+    assert message in merge(*words, code=2)
+    assert DeltaTable("lake").version() == 0
+
+
+def test_merge_that_is_explained_empty_or_forbidden_commits_nothing() -> None:
+    append(id=[1], v=[0])
+    assert "1 files" in merge(f"explain {CHANGE}")
+    assert "no new version" in merge(f"{CHANGE} where false")
     Path("job.toml").write_text(
         'input = ["lake"]\noutput = "lake"\n[[step]]\nprogram = "sql"\n[step.params]\n'
         'query = "from input"\nparts-format = "delta"\nmerge-on = "id"\ndelete-where = ""\n'
@@ -175,7 +184,7 @@ def test_unclear_changes_and_flags_commit_nothing() -> None:
     assert DeltaTable("lake").version() == 0
 
     DeltaTable("lake").alter.set_table_properties({"delta.appendOnly": "true"})
-    assert "append" in merge(good, code=4)
+    assert "append" in merge(CHANGE, code=4)
 
 
 def test_advice_for_a_changed_file_merges_it_again() -> None:
@@ -190,7 +199,9 @@ def test_advice_for_a_changed_file_merges_it_again() -> None:
     assert rows() == [(1, 2), (2, 2)]
 
 
-@pytest.mark.parametrize("rival", ["creates the table", "adds the key", "deletes the newer row"])
+@pytest.mark.parametrize(
+    "rival", [slow("creates the table"), "adds the key", slow("deletes the newer row")]
+)
 def test_merge_acts_as_if_it_had_begun_after_its_rival(rival: str) -> None:
     if rival != "creates the table":
         append(id=[1], seq=[9 if rival == "deletes the newer row" else 0])

@@ -11,6 +11,7 @@ import pyarrow as pa
 import pytest
 from deltalake import DeltaTable, write_deltalake
 from pyarrow import parquet
+from slow_cases import slow
 from sql_command import sql
 from test_delta_vacuum import APPEND, LOG, TABLE, commit, let_days_pass, rows, write
 
@@ -38,9 +39,9 @@ def schema() -> Any:
     ("name", "value", "statement", "code"),
     [
         ("delta.appendOnly", "True", "delete from 'lake'", 4),
-        ("delta.appendonly", "yes", "restore 'lake' to version 0", 4),
+        slow("delta.appendonly", "yes", "restore 'lake' to version 0", 4),
         ("delta.deletedFileRetentionDuration", "1 Week 3 days", "vacuum 'lake'", 0),
-        ("delta.deletedFileRetentionDuration", "interval 1 day 1 month", "vacuum 'lake'", 4),
+        slow("delta.deletedFileRetentionDuration", "interval 1 day 1 month", "vacuum 'lake'", 4),
     ],
 )
 def test_property_guards_in_any_spelling(name: str, value: str, statement: str, code: int) -> None:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from test_joins import IN_STAGES, Tables
+from slow_cases import slow
+from witnessed_tables import IN_STAGES, Tables
 
 duckdb = pytest.importorskip("duckdb")
 
@@ -18,16 +19,21 @@ DISTINCT = """count(distinct n), count(distinct s), count(distinct f), count(dis
     count(distinct day) filter (where a = 1), count(distinct n > 95), sum(n),
     count(distinct case when id < 9 then b end)"""
 ROLLUP, PAIRS = "rollup-once", "distinct-pairs"
-QUERIES = {
-    f"select a, b, grouping(a, b), {MERGED} from t group by cube (a, b)": [ROLLUP],
-    "select a + 1, sum(a) from t group by grouping sets ((a + 1), (a + 1), (b), ())": [ROLLUP],
-    "select a, b from t group by a, rollup (b)": [ROLLUP],
-    "select a, string_agg(b, '-' order by id) from t where id < 9 group by rollup (a)": [],
-    f"select k, {DISTINCT} from t group by k": [PAIRS],
-    f"select k, {DISTINCT} from (from t order by k, id limit 9000) group by k": [PAIRS],
-    f"select a, k, {DISTINCT} from t group by rollup (a, k)": [PAIRS, ROLLUP],
-    f"select k, {MERGED}, {DISTINCT} from t where id % 2 = 2 group by rollup (k)": [PAIRS, ROLLUP],
-}
+QUERIES = [
+    (f"select a, b, grouping(a, b), {MERGED} from t group by cube (a, b)", [ROLLUP]),
+    slow(
+        "select a + 1, sum(a) from t group by grouping sets ((a + 1), (a + 1), (b), ())", [ROLLUP]
+    ),
+    slow("select a, b from t group by a, rollup (b)", [ROLLUP]),
+    ("select a, string_agg(b, '-' order by id) from t where id < 9 group by rollup (a)", []),
+    (f"select k, {DISTINCT} from t group by k", [PAIRS]),
+    slow(f"select k, {DISTINCT} from (from t order by k, id limit 9000) group by k", [PAIRS]),
+    slow(f"select a, k, {DISTINCT} from t group by rollup (a, k)", [PAIRS, ROLLUP]),
+    slow(
+        f"select k, {MERGED}, {DISTINCT} from t where id % 2 = 2 group by rollup (k)",
+        [PAIRS, ROLLUP],
+    ),
+]
 
 
 @pytest.fixture(scope="module")
@@ -37,10 +43,12 @@ def tables(tmp_path_factory: pytest.TempPathFactory) -> Tables:
     return Tables(folder)
 
 
-@pytest.mark.parametrize("query", QUERIES, ids=range(len(QUERIES)))
-def test_rules_apply_where_they_can_and_keep_the_answer(tables: Tables, query: str) -> None:
+@pytest.mark.parametrize(("query", "rules"), QUERIES, ids=range(len(QUERIES)))
+def test_rules_apply_where_they_can_and_keep_the_answer(
+    tables: Tables, query: str, rules: list[str]
+) -> None:
     choices = tables.choices(query)
-    assert [rule for rule in (PAIRS, ROLLUP) if rule in choices] == QUERIES[query]
+    assert [rule for rule in (PAIRS, ROLLUP) if rule in choices] == rules
     for flags in ([], [IN_STAGES]):
         assert tables.rows(query, "", *flags) == tables.expected(query)
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import pytest
+from slow_cases import slow, with_slow
 from sql_command import sql
 
 duckdb = pytest.importorskip("duckdb")
@@ -66,7 +67,7 @@ GROWING: dict[str, Callable[[int], str]] = {
 }
 
 
-@pytest.mark.parametrize("kind", GROWING)
+@pytest.mark.parametrize("kind", with_slow(GROWING, "top rows", "sums in steps"))
 def test_plan_of_twice_the_text_is_about_twice_as_large(kind: str) -> None:
     small, large = (sql(f"explain {GROWING[kind](n)}").stdout.split() for n in (12, 24))
     assert len(large) < 3 * len(small)
@@ -96,12 +97,14 @@ def test_branch_of_a_formula_gets_only_its_rows() -> None:
     "query",
     [
         f"select {high('v')}, sum({high('id')}), {high('count(*)')} from 't.csv' group by 1",
-        f"select {high('v')}, count(*) from 't.csv' group by rollup ({high('v')})",
-        f"select id, sum({high('v')}) over (order by {high('id')}) from 't.csv'",
-        f"select a.id from 't.csv' a join 't.csv' b on {high('a.id')} = {high('b.v - 5')}",
-        f"select id, (select {high('count(*)')} from 't.csv' where v = a.id + 5) from 't.csv' a",
-        f"select {high('x')} from (select id x from 't.csv' union all select 0.5e0)",
-        steps(12),
+        slow(f"select {high('v')}, count(*) from 't.csv' group by rollup ({high('v')})"),
+        slow(f"select id, sum({high('v')}) over (order by {high('id')}) from 't.csv'"),
+        slow(f"select a.id from 't.csv' a join 't.csv' b on {high('a.id')} = {high('b.v - 5')}"),
+        slow(
+            f"select id, (select {high('count(*)')} from 't.csv' where v = a.id + 5) from 't.csv' a"
+        ),
+        slow(f"select {high('x')} from (select id x from 't.csv' union all select 0.5e0)"),
+        slow(steps(12)),
         f"""with a as (select v, v {"+ v " * 20} x from 't.csv'),
             b as (select x {"+ v " * 20} y, 7000 // v q from a) select q from b where y > 0""",
         f"""with a as (select id, id {"+ id " * 20} x from 't.csv'),
@@ -127,7 +130,7 @@ def test_large_expression_works_in_each_clause(query: str) -> None:
     check(query, "--split-size=1KiB")
 
 
-@pytest.mark.parametrize("item", ["7000 // v", "s::int"])
+@pytest.mark.parametrize("item", ["7000 // v", slow("s::int")])
 def test_filter_on_a_large_column_guards_an_earlier_step(item: str) -> None:
     query = f"""with a as (select v, v {"+ v " * 20} x, {item} q from 't.csv'),
         b as (select x {"+ v " * 20} y, q from a) select count(*), max(q) from b where y > 0"""

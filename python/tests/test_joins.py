@@ -6,17 +6,13 @@ those of TPC-H, for the tests with `suite` in their names. `VIVAT_SEEDS` is the 
 
 from __future__ import annotations
 
-import csv
-import io
 import os
-import random
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
-
-from vivat.command import binary
+from slow_cases import slow, with_slow
+from witnessed_tables import IN_STAGES, TABLE_LIST, Tables
 
 duckdb = pytest.importorskip("duckdb")
 
@@ -41,66 +37,6 @@ if folder := os.environ.get("VIVAT_TEST_QUERIES"):
 else:
     SUITE = {"sums": QUERIES["sums"]}
 SEEDS = int(os.environ.get("VIVAT_SEEDS", "1"))
-TABLE_LIST = re.compile(r"(?<=from)\s+(\w+(?: \w+)?(?:,\s*\w+(?: \w+)?)+)\s+(?=where)")
-IN_STAGES = "--split-size=4KiB"
-
-
-class Tables:
-    """A folder of tables, for Vivat and for DuckDB."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.witness = duckdb.connect()
-        self.columns: dict[str, list[str]] = {}
-        for path in folder.glob("*.parquet"):
-            view = self.witness.sql(f"from '{path}'").create_view(path.stem)
-            self.columns[path.stem] = view.columns
-
-    def run(self, query: str, rules: str, *flags: str) -> str:
-        words = [binary(), "-q", "sql", f"--tables={self.folder}", *flags, query]
-        variables = {**os.environ, "VIVAT_PLAN_RULES": rules}
-        ran = subprocess.run(words, env=variables, capture_output=True, text=True, check=False)
-        assert ran.returncode == 0, f"{ran.stderr}\n{query}"
-        return ran.stdout
-
-    def rows(self, query: str, rules: str, *flags: str) -> list[list[str]]:
-        _header, *rows = csv.reader(io.StringIO(self.run(query, rules, *flags)))
-        return sorted([rounded(value) for value in row] for row in rows)
-
-    def expected(self, query: str) -> list[list[str]]:
-        rows = self.witness.sql(query).fetchall()
-        return sorted(["" if value is None else str(value) for value in row] for row in rows)
-
-    def choices(self, query: str, rules: str = "") -> str:
-        return self.run(f"explain {query}", rules).partition("Choices:")[2]
-
-    def shuffled(self, query: str, seed: int, *, as_chain: bool) -> str:
-        dice = random.Random(seed)
-
-        def shuffle(match: re.Match[str]) -> str:
-            tables = [table.strip() for table in match[1].split(",")]
-            dice.shuffle(tables)
-            return f" {self.chain(tables, query) if as_chain else ', '.join(tables)} "
-
-        return TABLE_LIST.sub(shuffle, query)
-
-    def chain(self, tables: list[str], query: str) -> str:
-        """Joins each table on the query's equalities between it and the tables before it."""
-        equalities = re.findall(r"([\w.]+) = ([\w.]+)", query)
-        text = ""
-        known: set[str] = set()
-        for table in tables:
-            name, *alias = table.split()
-            own = {".".join([*alias, column]) for column in self.columns.get(name, [])}
-            on = [" = ".join(pair) for pair in equalities if own & {*pair} and known & {*pair}]
-            text = f"{text} join {table} on {' and '.join(on) or 'true'}" if text else table
-            known |= own
-        return text
-
-
-def rounded(value: str) -> str:
-    """Drops the digits of a float that depend on the order of a sum."""
-    return f"{float(value):.9g}" if re.fullmatch(r"-?\d+\.\d{7,}", value) else value
 
 
 def write_tables(folder: Path, suffix: str) -> Tables:
@@ -147,7 +83,7 @@ def test_suite_has_the_same_plans_in_two_processes(suite: Tables, name: str) -> 
     assert one == other
 
 
-@pytest.mark.parametrize("suffix", ["parquet", "csv", "jsonl", "delta"])
+@pytest.mark.parametrize("suffix", ["parquet", slow("csv"), slow("jsonl"), slow("delta")])
 def test_many_rows_are_not_joined_with_many(tables: Tables, tmp_path: Path, suffix: str) -> None:
     own, query = write_tables(tmp_path, suffix), QUERIES["sums"]
     choice = own.choices(query)
@@ -185,14 +121,16 @@ MOVED_JOINS = {
 }
 
 
-@pytest.mark.parametrize("name", MOVED_JOINS)
+@pytest.mark.parametrize(
+    "name", with_slow(MOVED_JOINS, "two keys of one table", "views of one table", "no key")
+)
 def test_moved_joins_keep_their_answer(tables: Tables, name: str) -> None:
     query, rules = MOVED_JOINS[name], "all=off,join-order=always"
     assert "join-order" in tables.choices(query, rules)
     assert tables.rows(query, rules, IN_STAGES) == tables.expected(query)
 
 
-@pytest.mark.parametrize("on", ["x.s::int = y.a", "x.f = y.f and x.s::int >= y.a"])
+@pytest.mark.parametrize("on", ["x.s::int = y.a", slow("x.f = y.f and x.s::int >= y.a")])
 def test_condition_gets_no_row_that_an_earlier_join_removes(tables: Tables, on: str) -> None:
     query = f"select count(*) from odd x join shops on x.a = shop_city join odd y on {on}"
     expected = tables.expected(query.replace("x.s::int", "try_cast(x.s as int)"))
@@ -208,10 +146,11 @@ def test_product_gets_no_row_that_an_earlier_join_removes(tables: Tables) -> Non
 @pytest.mark.parametrize(
     ("join", "on"),
     [
-        *((join, "x.a = y.b or x.b = y.a + 1") for join in ("left", "right", "semi", "anti")),
+        *(slow(join, "x.a = y.b or x.b = y.a + 1") for join in ("left", "right", "semi")),
+        ("anti", "x.a = y.b or x.b = y.a + 1"),
         ("full", "(x.a = y.a and x.b > 0 or x.s = y.s) and x.f <= y.f"),
-        ("inner", "x.f = y.f or x.a = y.b or y.s is null"),
-        ("inner", "x.a in (y.a, y.b, y.a + 1, y.b + 5)"),
+        slow("inner", "x.f = y.f or x.a = y.b or y.s is null"),
+        slow("inner", "x.a in (y.a, y.b, y.a + 1, y.b + 5)"),
     ],
 )
 def test_or_of_equalities_gives_each_row_once(tables: Tables, join: str, on: str) -> None:

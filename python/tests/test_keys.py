@@ -11,6 +11,7 @@ import pyarrow
 import pytest
 from deltalake import DeltaTable
 from masters import Masters, started
+from slow_cases import slow
 from waiting import wait_until
 
 import vivat
@@ -51,18 +52,18 @@ def rows(table: str) -> int:
     ("where", "line", "exit"),
     [
         ("near", "run word-count in", 0),
-        ("near", "run word-count -", 0),
-        ("near", "run word-count in --reducers auto --output out", 0),
-        ("near", "sql 'select random()'", 0),
-        ("near", "sql 'from t' --table t=in --output-format jsonl", 0),
+        slow("near", "run word-count -", 0),
+        slow("near", "run word-count in --reducers auto --output out", 0),
+        slow("near", "sql 'select random()'", 0),
+        slow("near", "sql 'from t' --table t=in --output-format jsonl", 0),
         ("near", "sql 'from t' --table t=in --output-format csv --output out.csv", 0),
-        ("near", "each in --output vivat://copies --reuse --stdout {name} -- cat {}", 0),
+        slow("near", "each in --output vivat://copies --reuse --stdout {name} -- cat {}", 0),
         ("near", "each in --max-attempts 1 -- false", 1),
-        ("near", "each in - --keep-going --max-attempts 1 -- grep id", 8),
-        ("far", "each in -- cat", 0),
+        slow("near", "each in - --keep-going --max-attempts 1 -- grep id", 8),
+        slow("far", "each in -- cat", 0),
         ("far", "run word-count in --output out", 0),
         ("far", "submit word-count in --output out --wait", 0),
-        ("far", "sql 'select id, 1 from t' --table t=in --output out --partition-by id", 0),
+        slow("far", "sql 'select id, 1 from t' --table t=in --output out --partition-by id", 0),
     ],
 )
 def test_repeated_line_needs_no_input_and_makes_no_job(

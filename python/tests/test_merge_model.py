@@ -1,7 +1,7 @@
 """A seeded life of a Delta table that takes merges and restores. SQLite applies the same changes.
 
 The key is `id` and `city`. SQLite has it as its primary key, so a table with SQLite's rows has
-each key once.
+each key once. `pytest -m slow` runs all kinds of operations for each seed.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import pyarrow as pa
 import pytest
 from deltalake import DeltaTable
 from lake_model import CITIES, INTO_LAKE, SEEDS, Lake, Operation, Row, State, in_order, rows_of
+from slow_cases import slow
 
 IDS = 12
 # The origin of a change that deletes its key.
@@ -140,9 +141,10 @@ class Operations:
         return Operation(merge, lambda state: merged(state, rows))
 
 
+@pytest.mark.parametrize("steps_max", [2, slow(None)])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_table_has_the_rows_of_sqlite_after_each_merge_and_restore(
-    seed: int, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    seed: int, steps_max: int | None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.chdir(tmp_path)
     random, lake = Random(seed), Lake()
@@ -151,7 +153,7 @@ def test_table_has_the_rows_of_sqlite_after_each_merge_and_restore(
     partition = [["--partition-by=customer"], [], ["--partition-by=city"]][seed % 3]
     lake.run(operations.merge(*partition))
 
-    for make in random.sample(operations.kinds, len(operations.kinds)):
+    for make in random.sample(operations.kinds, len(operations.kinds))[:steps_max]:
         lake.step(make, operations.kinds, random)
     lake.race(operations.load(), "version-write", operations.foreign_merge())
     lake.race(operations.load(), "commit-begin", operations.load())

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 
 import pytest
-from test_joins import IN_STAGES, Tables
+from slow_cases import slow
+from witnessed_tables import IN_STAGES, Tables
 
 duckdb = pytest.importorskip("duckdb")
 
@@ -73,22 +74,24 @@ def united(selections: list[str]) -> str:
     return " union all ".join(f"select {number}, {text}" for number, text in enumerate(selections))
 
 
-def test_each_form_of_a_range_has_its_bounds_and_loses_no_pair(tables: Tables) -> None:
-    query = united([f"{PAIRS} from a join b on {condition}" for condition in CONDITIONS])
+@pytest.mark.parametrize("step", [3, slow(1)])
+def test_each_form_of_a_range_has_its_bounds_and_loses_no_pair(tables: Tables, step: int) -> None:
+    conditions = dict(list(CONDITIONS.items())[::step])
+    query = united([f"{PAIRS} from a join b on {condition}" for condition in conditions])
     assert tables.rows(query, "") == tables.expected(query)
 
     bounds = re.findall(r"RangeJoinExec.* bounds=(\d)", tables.run(f"explain {query}", ""))
-    assert list(zip(CONDITIONS, map(int, bounds))) == list(CONDITIONS.items())
+    assert list(zip(conditions, map(int, bounds))) == list(conditions.items())
 
 
-@pytest.mark.parametrize(("number", "flags"), [(2, []), (3, [IN_STAGES])])
+@pytest.mark.parametrize(("number", "flags"), [(2, []), slow(3, [IN_STAGES])])
 def test_each_kind_of_join_keeps_its_rows(tables: Tables, number: int, flags: list[str]) -> None:
     query = united([kind.format(list(CONDITIONS)[number]) for kind in KINDS])
     assert tables.rows(query, "", *flags) == tables.expected(query)
     assert tables.run(f"explain {query}", "", *flags).count("RangeJoinExec") == len(KINDS)
 
 
-@pytest.mark.parametrize("rules", ["", ALWAYS])
+@pytest.mark.parametrize("rules", [slow(""), ALWAYS])
 def test_intervals_may_come_from_any_table(tables: Tables, rules: str) -> None:
     sources = [
         "values (1, 0, 10), (2, 10, null), (3, 5, -5)",
@@ -104,7 +107,7 @@ def test_intervals_may_come_from_any_table(tables: Tables, rules: str) -> None:
     assert tables.rows(query, rules) == tables.expected(query)
 
 
-@pytest.mark.parametrize("flags", [[], [IN_STAGES]])
+@pytest.mark.parametrize("flags", [slow([]), [IN_STAGES]])
 def test_join_with_equalities_keeps_its_rows(tables: Tables, flags: list[str]) -> None:
     condition = "a.m % 2 = b.m % 2 and left(a.s, 2) = left(b.s, 2) and a.d between b.d and b.e"
     # The cast fails only in rows that have no partner.

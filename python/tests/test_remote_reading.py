@@ -18,11 +18,13 @@ import masters
 import pytest
 from conftest import started
 from distant_store import Answer, DistantStore, Handler
+from slow_cases import slow
 from waiting import wait_until
 
 from vivat.command import binary
 
 EMAILS = b"email\na@example.org\nb@example.org\n"
+LOGIN_PAGE = b"\n<!-- v2 -->\n<!DOCTYPE html>\n<html><body>Please log in</body></html>\n"
 
 
 class Habits(NamedTuple):
@@ -200,7 +202,7 @@ def test_every_kind_of_server_gives_the_rows_of_one_whole_answer(web: Web) -> No
     ("habits", "cause"),
     [
         (Habits(ranges="served", version="tag", change="late"), "input changed"),
-        (Habits(ranges="served", version="time", change="late"), "input changed"),
+        slow(Habits(ranges="served", version="time", change="late"), "input changed"),
         (Habits(encoding="br"), "Content-Encoding: br"),
     ],
 )
@@ -208,7 +210,7 @@ def test_job_without_a_whole_answer_names_the_cause(web: Web, habits: Habits, ca
     assert cause in run("sql", f"from '{web.url(habits)}'", fails=True)
 
 
-@pytest.mark.parametrize("framing", ["length", "chunks"])
+@pytest.mark.parametrize("framing", ["length", slow("chunks")])
 def test_broken_download_begins_again(web: Web, framing: str) -> None:
     web.answers_to_cut = 1
     assert count(web.url(Habits(framing=framing, change="grows"))) == 12
@@ -252,15 +254,23 @@ def test_compressed_parquet_is_named(web: Web, tmp_path: Path) -> None:
         assert "curl --compressed" in run(*words, fails=True), words
 
 
-def test_login_page_is_no_table(web: Web) -> None:
-    web.file = b"\n<!-- v2 -->\n<!DOCTYPE html>\n<html><body>Please log in</body></html>\n"
-    for name in ("t.csv", "t.jsonl", "t.parquet", "export?format=csv"):
-        assert "HTML page" in run("sql", f"from '{web.url(Habits(), name)}'", fails=True), name
+@pytest.mark.parametrize(
+    "name", ["t.csv", slow("t.jsonl"), slow("t.parquet"), slow("export?format=csv")]
+)
+def test_login_page_is_no_table(web: Web, name: str) -> None:
+    web.file = LOGIN_PAGE
+    assert "HTML page" in run("sql", f"from '{web.url(Habits(), name)}'", fails=True)
+
+
+def test_login_page_is_read_only_as_text(web: Web) -> None:
+    web.file = LOGIN_PAGE
     page = web.url(Habits(), "page")
     assert "HTML page" in run("sql", f"from read_csv('{page}')", fails=True)
     assert "Please log in" in run("sql", f"from '{page}'")
     assert "Please log in" in run("sql", f"from '{web.url(Habits())}'", "--format=text")
 
+
+def test_page_needs_no_doctype_and_a_header_may_look_like_tags(web: Web) -> None:
     web.file = b"<title>Login</title>\n<p>log in</p>"
     assert "HTML page" in run("sql", f"from '{web.url(Habits())}'", fails=True)
 
@@ -279,26 +289,40 @@ def run_on_two_workers(web: Web, access: list[str], jobs: Iterator[int], *words:
     pytest.fail("no job has run tasks on both workers")
 
 
-def test_all_workers_read_the_answer_that_the_plan_has_got(web: Web, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("name", "verb", "rest"),
+    [
+        (
+            "named",
+            ["each"],
+            ["--output=named", "--overwrite", "--stdout={name}", "--", "cat", "{}", "side"],
+        ),
+        slow("unnamed", ["each"], ["--", "cat", "{}", "side"]),
+        slow("shuffle", ["run", "exec"], ["-pmapper=cat - side", "-preducer=cat"]),
+    ],
+)
+def test_all_workers_read_the_answer_that_the_plan_has_got(
+    web: Web,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    name: str,
+    verb: list[str],
+    rest: list[str],
+) -> None:
     feed, side = Habits(change="grows"), Habits(change="rewritten")
     common = [web.url(feed, f"{number}.txt") for number in range(4)]
     common += [f"--side-file=side={web.url(side)}", "--split-size=1"]
     common += ["--policy=round-robin", "--timeout=2m"]
     jobs = itertools.count(1)
-    named = [f"--output={tmp_path}/named", "--overwrite", "--stdout={name}"]
+    monkeypatch.chdir(tmp_path)
     with contextmanager(started)(tmp_path / "dir", workers=2) as cluster:
         access = [f"--cluster={cluster.address}", f"--identity={cluster.identity}"]
-        for name, verb, rest in [
-            ("named", ["each"], [*named, "--", "cat", "{}", "side"]),
-            ("unnamed", ["each"], ["--", "cat", "{}", "side"]),
-            ("shuffle", ["run", "exec"], ["-pmapper=cat - side", "-preducer=cat"]),
-        ]:
-            text = run_on_two_workers(web, access, jobs, *verb, *common, *rest)
-            text += "".join(path.read_text() for path in tmp_path.glob(f"{name}/*.txt"))
+        text = run_on_two_workers(web, access, jobs, *verb, *common, *rest)
+        text += "".join(path.read_text() for path in tmp_path.glob(f"{name}/*.txt"))
 
-            assert web.requests == {feed: 4, side: 1}, name
-            assert [text.count(f"grows,{rows},") for rows in range(11, 15)] == [11, 12, 13, 14]
-            assert text.count("rewritten") == text.count("rewritten,10,11") == 40
+        assert web.requests == {feed: 4, side: 1}, name
+        assert [text.count(f"grows,{rows},") for rows in range(11, 15)] == [11, 12, 13, 14]
+        assert text.count("rewritten") == text.count("rewritten,10,11") == 40
 
 
 def test_side_file_has_the_version_of_the_plan_or_the_job_fails(web: Web) -> None:
@@ -314,6 +338,7 @@ def test_side_file_has_the_version_of_the_plan_or_the_job_fails(web: Web) -> Non
     assert web.requests[Habits(encoding="br")] == 1
 
 
+@pytest.mark.slow
 def test_lost_side_file_is_not_replaced_by_another_until_a_retry(web: Web, tmp_path: Path) -> None:
     side = f"--side-file=side={web.url(Habits(change='rewritten'))}"
     # The first answer holds the task until its worker is killed.
@@ -335,7 +360,7 @@ def test_object_that_google_would_decompress_is_read(store: DistantStore) -> Non
     assert count("gs://b/encoded/a.csv") == count("gs://b/encoded/") == 2
 
 
-@pytest.mark.parametrize("url", ["az://b/marked", "az://b/plain", "s3://b/plain"])
+@pytest.mark.parametrize("url", ["az://b/marked", slow("az://b/plain"), "s3://b/plain"])
 def test_empty_object_does_not_hide_the_folder_of_its_name(store: DistantStore, url: str) -> None:
     for folder in ("marked", "plain"):
         store.put(folder, b"")
@@ -351,7 +376,7 @@ def test_object_is_not_empty_because_its_head_is(store: DistantStore) -> None:
     assert count("s3://b/a.csv") == 2
 
 
-@pytest.mark.parametrize("key", ["list #1.csv", "who?/a.csv"])
+@pytest.mark.parametrize("key", ["list #1.csv", slow("who?/a.csv")])
 def test_key_keeps_its_suffix_and_takes_no_more_requests(store: DistantStore, key: str) -> None:
     store.put(key, EMAILS)
     assert count(f"s3://b/{key}") == 2

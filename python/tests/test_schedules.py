@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 import time
 from collections.abc import Iterator
@@ -16,13 +15,12 @@ import pytest
 from deltalake import DeltaTable, write_deltalake
 from masters import Masters, started
 from pyarrow import parquet
+from slow_cases import slow
 from waiting import wait_until
 
 # No test meets one of its times.
 RARELY = f"--cron=0 0 1 {(datetime.now(timezone.utc).month + 5) % 12 + 1} *"
 DELTA = ("--parts-format=delta", "--append")
-# For how long leaders are killed. The step `lake` of `.ci/run` sets three minutes.
-KILLING_SECONDS = int(os.environ.get("SCHEDULE_SECONDS", "5"))
 
 
 @pytest.fixture(scope="module")
@@ -69,10 +67,10 @@ def due_times(zone: ZoneInfo, matches: Callable[[datetime], bool]) -> list[int]:
     "zone",
     [
         "Europe/Berlin",
-        "America/New_York",
-        "America/Santiago",
-        "Australia/Lord_Howe",
-        "Asia/Kathmandu",
+        slow("America/New_York"),
+        slow("America/Santiago"),
+        slow("Australia/Lord_Howe"),
+        slow("Asia/Kathmandu"),
     ],
 )
 def test_year_of_due_times_agrees_with_zoneinfo(masters: Masters, zone: str) -> None:
@@ -211,7 +209,10 @@ def test_files_that_workers_cannot_open_are_refused(tmp_path: Path) -> None:
         assert "--overwrite" in masters.run(*put, "vivat://in", "--output=vivat://out").stderr
 
 
-def test_each_due_time_is_appended_once_while_leaders_die(tmp_path: Path) -> None:
+@pytest.mark.parametrize("killing_seconds", [5, slow(180)])
+def test_each_due_time_is_appended_once_while_leaders_die(
+    tmp_path: Path, killing_seconds: int
+) -> None:
     query = ("--", "sql", "select {due:%s} as due, {previous:%s} as previous", *DELTA)
     with started(tmp_path, count=3, finished_jobs=1) as masters:
         # The follower must exist before the first run.
@@ -221,7 +222,7 @@ def test_each_due_time_is_appended_once_while_leaders_die(tmp_path: Path) -> Non
         put = masters.json("schedule", "put", "first", *often)
         begin = seconds(put["runs"][0]["due"] if put["runs"] else put["next_due"])
 
-        rounds = KILLING_SECONDS // 5
+        rounds = killing_seconds // 5
         for number in range(rounds):
             time.sleep(max(0, begin + 5 * number + number % 7 / 7 - time.time()))
             leader = masters.leader()
@@ -248,9 +249,9 @@ def test_each_due_time_is_appended_once_while_leaders_die(tmp_path: Path) -> Non
             first, second = (schedule["last"] for schedule in masters.json("schedule", "ls"))
             return bool(second and (second["due"], second["state"]) == (first["due"], "succeeded"))
 
-        wait_until(has_caught_up, "the missed runs", 120 + 3 * KILLING_SECONDS)
+        wait_until(has_caught_up, "the missed runs", 120 + 3 * killing_seconds)
         masters.run("schedule", "pause", "first")
-        wait_until(has_ended, "the last runs", 120 + KILLING_SECONDS)
+        wait_until(has_ended, "the last runs", 120 + killing_seconds)
         expected = list(range(begin, seconds(last(masters, "first")["due"]) + 1, 2))
         for table in ("first", "second"):
             assert column(table, "due") == expected

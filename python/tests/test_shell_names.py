@@ -8,6 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from slow_cases import slow
 
 from vivat.command import binary
 
@@ -15,15 +16,15 @@ NAME = "a;echo ran;.txt"
 # Each line lacks only its script.
 SHELLS = [
     ("sh", "sh -c -o errexit --"),
-    ("sh", "env -u sh A=b sh -ec +o nounset"),
-    ("sh", "env -S 'sh -e' -c"),
+    slow("sh", "env -u sh A=b sh -ec +o nounset"),
+    slow("sh", "env -S 'sh -e' -c"),
     ("sh", "sh -c 'exec \"$@\"' sh sh -c"),
-    ("dash", "nice -n 1 dash -oco errexit nounset"),
+    slow("dash", "nice -n 1 dash -oco errexit nounset"),
     ("bash", "bash -ceuo pipefail"),
-    ("bash", "bash --rcfile x.sh +c -O extglob +x"),
-    ("bash", "timeout -s KILL 60 bash -rcfile x -c -"),
-    ("zsh", "zsh --emulate sh -fco pipefail"),
-    ("zsh", "env nice timeout 60 zsh -f -copipefail"),
+    slow("bash", "bash --rcfile x.sh +c -O extglob +x"),
+    slow("bash", "timeout -s KILL 60 bash -rcfile x -c -"),
+    slow("zsh", "zsh --emulate sh -fco pipefail"),
+    slow("zsh", "env nice timeout 60 zsh -f -copipefail"),
 ]
 
 

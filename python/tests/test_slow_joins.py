@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import subprocess
 import threading
@@ -13,7 +12,7 @@ import pytest
 import vivat
 from vivat.command import binary
 
-pytestmark = pytest.mark.skipif("VIVAT_SEEDS" not in os.environ, reason="slow: set VIVAT_SEEDS")
+pytestmark = pytest.mark.slow
 DEADLINE_S = 180
 
 

@@ -15,12 +15,14 @@ from pathlib import Path
 
 import pytest
 from distant_store import DistantStore, Handler, error
+from slow_cases import slow
 
 from vivat.command import binary
 
 KEYS = "AWS_ACCESS_KEY_ID=own AWS_SECRET_ACCESS_KEY=hunter2"
 AZURE = "AZURE_STORAGE_ACCOUNT_NAME=a"
 CONTAINER = "AWS_CONTAINER_CREDENTIALS_FULL_URI={url}/container"
+WITH_TOKEN = f"{CONTAINER} AWS_CONTAINER_AUTHORIZATION_TOKEN=given"
 NO_ROLE = "AWS_EC2_METADATA_DISABLED=true"
 CONFIG = """
 [profile work]
@@ -115,38 +117,52 @@ def cloud(tmp_path: Path) -> Iterator[Cloud]:
         yield running
 
 
-def test_wrong_setting_is_named_before_any_request(cloud: Cloud) -> None:
-    for scheme, variables in [
+@pytest.mark.parametrize(
+    ("scheme", "variables"),
+    [
         ("s3", f"{KEYS} AWS_SESSION_TOKEN=hunter2\nx"),
-        ("s3", f"{KEYS} AWS_ENDPOINT_URL=hunter2:9000"),
-        ("s3", f"{KEYS} AWS_CHECKSUM_ALGORITHM=hunter2"),
-        ("s3", "AWS_SECRET_ACCESS_KEY=hunter2"),
-        ("s3", "AWS_WEB_IDENTITY_TOKEN_FILE=token"),
-        ("s3", "AWS_PROFILE=typo"),
-        ("s3", NO_ROLE),
+        slow("s3", f"{KEYS} AWS_ENDPOINT_URL=hunter2:9000"),
+        slow("s3", f"{KEYS} AWS_CHECKSUM_ALGORITHM=hunter2"),
+        slow("s3", "AWS_SECRET_ACCESS_KEY=hunter2"),
+        slow("s3", "AWS_WEB_IDENTITY_TOKEN_FILE=token"),
+        slow("s3", "AWS_PROFILE=typo"),
+        slow("s3", NO_ROLE),
         ("az", f"{AZURE} AZURE_STORAGE_ACCOUNT_KEY=hunter2!"),
         ("gs", "GOOGLE_APPLICATION_CREDENTIALS=hunter2"),
-    ]:
-        name = variables.split(" ")[-1].partition("=")[0]
-        said = cloud.read(variables, url=f"{scheme}://b/in.csv", fails=True)
-        assert f"{name} in the environment" in said
-    for variables, expected in [
-        ("AWS_PROFILE=login", "first, and set AWS_ENDPOINT_URL"),
-        ("AWS_PROFILE=half", "needs `aws_secret_access_key`"),
+    ],
+)
+def test_wrong_setting_is_named_before_any_request(
+    cloud: Cloud, scheme: str, variables: str
+) -> None:
+    name = variables.split(" ")[-1].partition("=")[0]
+    said = cloud.read(variables, url=f"{scheme}://b/in.csv", fails=True)
+    assert f"{name} in the environment" in said
+    assert not cloud.paths
+
+
+@pytest.mark.parametrize(
+    ("variables", "expected"),
+    [
+        slow("AWS_PROFILE=login", "first, and set AWS_ENDPOINT_URL"),
+        slow("AWS_PROFILE=half", "needs `aws_secret_access_key`"),
         (f"{KEYS} AWS_PROFILE=half", "`region` in the AWS profile `half`"),
-    ]:
-        assert expected in cloud.read(variables, fails=True)
+    ],
+)
+def test_wrong_profile_is_named_before_any_request(
+    cloud: Cloud, variables: str, expected: str
+) -> None:
+    assert expected in cloud.read(variables, fails=True)
     assert not cloud.paths
 
 
 @pytest.mark.parametrize(
     ("variables", "code"),
     [
-        (f"{KEYS} AWS_CHECKSUM_ALGORITHM=x", 1),
+        slow(f"{KEYS} AWS_CHECKSUM_ALGORITHM=x", 1),
         (NO_ROLE, 1),
-        (f"{KEYS} AWS_ENDPOINT_URL=https://store.invalid", 1),
+        slow(f"{KEYS} AWS_ENDPOINT_URL=https://store.invalid", 1),
         (f"{KEYS} AWS_ALLOW_HTTP=false", 6),
-        (f"{NO_ROLE} AWS_PROFILE=login", 6),
+        slow(f"{NO_ROLE} AWS_PROFILE=login", 6),
     ],
 )
 def test_wrong_setup_fails_at_once_with_the_exit_code_of_release_0_5(
@@ -176,22 +192,26 @@ def test_line_ends_and_mistakes_in_unused_settings_do_no_harm(cloud: Cloud) -> N
     assert cloud.signers == {"own us-east-1"}
 
 
-def test_key_and_region_are_those_that_boto3_chooses(cloud: Cloud) -> None:
-    """If boto3 is installed, it confirms the expectations."""
-    token = f"{CONTAINER} AWS_CONTAINER_AUTHORIZATION_TOKEN=given"
-    for variables, signer in [
-        (f"{KEYS} AWS_PROFILE=login", "own eu-west-1"),
+@pytest.mark.parametrize(
+    ("variables", "signer"),
+    [
+        slow(f"{KEYS} AWS_PROFILE=login", "own eu-west-1"),
         (f"{NO_ROLE} AWS_DEFAULT_PROFILE=work", "work eu-west-2"),
-        ("AWS_ACCESS_KEY_ID= AWS_SECRET_ACCESS_KEY=", "machine us-east-1"),
-        (CONTAINER, "none us-east-1"),
-        (token, "given us-east-1"),
-        (f"{token} AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=token", "filed us-east-1"),
-    ]:
-        cloud.read(variables)
-        assert cloud.signers == {signer}
-        if find_spec("boto3"):
-            ended = cloud.run(variables, sys.executable, "-c", WITNESS)
-            assert cloud.signers == {signer}, ended.stderr
+        slow("AWS_ACCESS_KEY_ID= AWS_SECRET_ACCESS_KEY=", "machine us-east-1"),
+        slow(CONTAINER, "none us-east-1"),
+        slow(WITH_TOKEN, "given us-east-1"),
+        (f"{WITH_TOKEN} AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=token", "filed us-east-1"),
+    ],
+)
+def test_key_and_region_are_those_that_boto3_chooses(
+    cloud: Cloud, variables: str, signer: str
+) -> None:
+    """If boto3 is installed, it confirms the expectations."""
+    cloud.read(variables)
+    assert cloud.signers == {signer}
+    if find_spec("boto3"):
+        ended = cloud.run(variables, sys.executable, "-c", WITNESS)
+        assert cloud.signers == {signer}, ended.stderr
 
 
 def test_difference_from_the_tools_of_aws_gets_a_remark(cloud: Cloud) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pyarrow
 import pytest
 from deltalake import DeltaTable, QueryBuilder, write_deltalake
+from slow_cases import slow
 from sql_command import sql_text
 
 CODES = ["42", "0042", "1.1", "1.10"]
@@ -34,9 +35,11 @@ def removed() -> set[str]:
     "condition",
     [
         "code in (select cast(code as text) from 'list.csv')",
-        "code not in (select id from 'keep.jsonl' union select '0042')",
-        "code in (select code from 'lake' join 'list.csv' using (code))",
-        "code in (select code from 'list.csv' l where exists (from 'lake' where code = l.code))",
+        slow("code not in (select id from 'keep.jsonl' union select '0042')"),
+        slow("code in (select code from 'lake' join 'list.csv' using (code))"),
+        slow(
+            "code in (select code from 'list.csv' l where exists (from 'lake' where code = l.code))"
+        ),
     ],
 )
 def test_list_of_digits_is_read_as_written_beside_texts(condition: str) -> None:
@@ -45,18 +48,25 @@ def test_list_of_digits_is_read_as_written_beside_texts(condition: str) -> None:
     assert removed() == {"42", "1.10"}
 
 
-def test_conditions_that_need_a_guess_are_refused_but_queries_take_them() -> None:
-    Path("padded.csv").write_text("name,id\na, 42\n")
-    for condition, message in [
+@pytest.mark.parametrize(
+    ("condition", "message"),
+    [
         ("n = ''", "`n is null`"),
-        ("n <> (select '')", "`n is null`"),
-        ("n in (select n from 'lake' where day <> 'null')", "`day is null`"),
+        slow("n <> (select '')", "`n is null`"),
+        slow("n in (select n from 'lake' where day <> 'null')", "`day is null`"),
         ("code = 42", "`code` is text"),
-        ("code in (select n from 'lake')", "`code` is text"),
-        ("code not in (select id from 'padded.csv')", "blanks"),
+        slow("code in (select n from 'lake')", "`code` is text"),
+        slow("code not in (select id from 'padded.csv')", "blanks"),
         ("n = 1.23457e17", "several values"),
-    ]:
-        assert message in quiet(f"delete from 'lake' where {condition}", code=2), condition
+    ],
+)
+def test_conditions_that_need_a_guess_are_refused(condition: str, message: str) -> None:
+    Path("padded.csv").write_text("name,id\na, 42\n")
+    assert message in quiet(f"delete from 'lake' where {condition}", code=2)
+    assert DeltaTable("lake").version() == 0
+
+
+def test_query_takes_a_guess_that_a_replacement_refuses() -> None:
     assert "is null" in quiet("from 'lake' limit 1", *INTO, "--replace-where=day <> ''", code=2)
     assert DeltaTable("lake").version() == 0
     assert quiet("select code from 'lake' where n = ''") == "code\n1.10\n"
@@ -69,14 +79,14 @@ def test_column_of_changes_without_values_may_be_compared_with_a_number() -> Non
     )
 
 
-def test_list_of_no_bytes_removes_nothing() -> None:
+@pytest.mark.parametrize("keep", ["keep/[12]*", slow("keep/[13]*"), slow("keep.csv")])
+def test_list_of_no_bytes_removes_nothing(keep: str) -> None:
     Path("keep").mkdir()
     Path("keep/1.csv").write_text("n\n1\n")
     Path("keep/2.csv.gz").touch()
     Path("keep.csv").touch()
     Path("keep/3.csv.lz4").touch()
-    for keep in ["keep/[12]*", "keep/[13]*", "keep.csv"]:
-        assert "no bytes" in quiet(f"delete from 'lake' where n not in (from '{keep}')", code=1)
+    assert "no bytes" in quiet(f"delete from 'lake' where n not in (from '{keep}')", code=1)
 
 
 def test_list_without_a_header_removes_nothing() -> None:
@@ -89,16 +99,19 @@ def test_list_without_a_header_removes_nothing() -> None:
     assert "removes" not in said
 
 
-def test_input_that_is_cut_off_removes_nothing() -> None:
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["delete from 'lake' where n not in (from 'cut.jsonl')"],
+        slow(["from 'cut.jsonl'", *INTO, "--replace-where=true", "--split-size=8KiB"]),
+        ["from 'cut.csv'", *INTO, "--replace-where=true", "--skip-bad-records=9"],
+    ],
+)
+def test_input_that_is_cut_off_removes_nothing(words: list[str]) -> None:
     # The cut is beyond the sample, so that only a task meets it.
     Path("cut.jsonl").write_text("".join(f'{{"n":{n}}}\n' for n in range(3, 2_000)) + '{"n":')
     Path("cut.csv").write_text("n,code\n1,a\n2")
-    for words in [
-        ["delete from 'lake' where n not in (from 'cut.jsonl')"],
-        ["from 'cut.jsonl'", *INTO, "--replace-where=true", "--split-size=8KiB"],
-        ["from 'cut.csv'", *INTO, "--replace-where=true", "--skip-bad-records=9"],
-    ]:
-        assert "it is cut off" in quiet(*words, code=1), words
+    assert "it is cut off" in quiet(*words, code=1), words
     assert DeltaTable("lake").version() == 0
 
 
@@ -125,6 +138,7 @@ def test_filename_goes_with_the_options_of_a_star() -> None:
         assert quiet(f"select {items} from 'list.csv' t limit 1").endswith("\n1,list.csv\n")
 
 
+@pytest.mark.slow
 def test_list_of_a_merge_needs_a_header_and_no_blanks() -> None:
     Path("mail.csv").write_text("ann@example.org\nbo@example.org\n")
     # The blank is beyond the sample.
@@ -139,7 +153,7 @@ def test_list_of_a_merge_needs_a_header_and_no_blanks() -> None:
     assert removed() == set(CODES) - {"42"}
 
 
-@pytest.mark.parametrize(("first", "more"), [("77", 0), ("0043", 30_000), ("word ", 0)])
+@pytest.mark.parametrize(("first", "more"), [("77", 0), slow("0043", 30_000), slow("word ", 0)])
 def test_number_with_blanks_is_refused_in_lists_and_keys(first: str, more: int) -> None:
     rows = "".join(f"{number}\n" for number in range(100_000, 100_000 + more))
     Path("ids.csv").write_text(f"id\n{first}\n{rows}42 \n")

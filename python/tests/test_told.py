@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from distant_store import DistantStore
+from slow_cases import slow
 
 import vivat
 from vivat.command import binary
@@ -33,9 +34,9 @@ def told(*words: str, code: int = 0) -> str:
     ("line", "remark"),
     [
         ("term-vector -pby=host", "1 line, in line 3, was passed over"),
-        ("term-vector -pby=host --format=whole-file", "1 line, in line 3, was passed over"),
+        slow("term-vector -pby=host --format=whole-file", "1 line, in line 3, was passed over"),
         ("reverse-links", "1 of 3 lines, in line 3, was passed over: it has no tab"),
-        ("reverse-links --format=whole-file", "in was passed over: it has no HTML link"),
+        slow("reverse-links --format=whole-file", "in was passed over: it has no HTML link"),
     ],
 )
 def test_text_program_names_what_it_passes_over(line: str, remark: str) -> None:
@@ -67,11 +68,11 @@ def test_training_tells_the_error_of_the_model_that_it_keeps() -> None:
     ("items", "named"),
     [
         ("sum(a) / sum(b)", "in `sum(a) / sum(b)`: write the divisor as nullif(sum(b), 0)"),
-        ("a / 2, 1.0 * a / b, a / nullif(b, 0), mod(a, b)", "in `mod(a, b)`: "),
-        ("b // a, a % (b + b)", "in `b // a` or `a % (b + b)`: "),
+        slow("a / 2, 1.0 * a / b, a / nullif(b, 0), mod(a, b)", "in `mod(a, b)`: "),
+        slow("b // a, a % (b + b)", "in `b // a` or `a % (b + b)`: "),
         ("a // 0", "in `a // 0`: correct the divisor"),
-        ("a % 0, a % b", "each divisor like nullif(b, 0)"),
-        ("interval 1 day / b", "nullif(b, 0)"),
+        slow("a % 0, a % b", "each divisor like nullif(b, 0)"),
+        slow("interval 1 day / b", "nullif(b, 0)"),
     ],
 )
 def test_division_by_zero_is_named(items: str, named: str) -> None:
@@ -79,7 +80,7 @@ def test_division_by_zero_is_named(items: str, named: str) -> None:
     assert named in told("sql", f"select {items} from 't.csv'", code=2)
 
 
-@pytest.mark.parametrize(("name", "text"), [("e.csv", ""), ("e.json", "[]\n")])
+@pytest.mark.parametrize(("name", "text"), [("e.csv", ""), slow("e.json", "[]\n")])
 def test_empty_file_is_called_empty(name: str, text: str) -> None:
     Path(name).write_text(text)
     assert f"no column `a`; {name} is empty\n" in told("sql", f"select a from '{name}'", code=2)
