@@ -27,6 +27,11 @@ QUERIES = [
     slow("select a, b from t group by a, rollup (b)", [ROLLUP]),
     ("select a, string_agg(b, '-' order by id) from t where id < 9 group by rollup (a)", []),
     (f"select k, {DISTINCT} from t group by k", [PAIRS]),
+    (
+        """select k, count(distinct (a, b)), count(distinct if(a = 1, [f], null)), sum(n)
+            from t group by rollup (k)""",
+        [PAIRS, ROLLUP],
+    ),
     slow(f"select k, {DISTINCT} from (from t order by k, id limit 9000) group by k", [PAIRS]),
     slow(f"select a, k, {DISTINCT} from t group by rollup (a, k)", [PAIRS, ROLLUP]),
     slow(

@@ -139,6 +139,34 @@ def test_filter_on_a_large_column_guards_an_earlier_step(item: str) -> None:
     assert rows == texts(duckdb.sql(plain).fetchall())
 
 
+def guarded_steps(count: int, reader: str, first: str) -> str:
+    step = "case when v > 9 then v - 1 else v + v end"
+    tables = (f"s{n + 1} as (select id, q, {step} as v from s{n})" for n in range(count))
+    return f"""with s0 as (select id, v, {first} from 't.csv' group by id, v),
+        {", ".join(tables)} select id, q from s{count} {reader}"""
+
+
+@pytest.mark.parametrize(
+    ("count", "reader", "first"),
+    [
+        (12, "where v > 0", "7000 // v q"),
+        slow(9, "where v > (select min(id) from 't.csv') and v <> 3", "7000 // v q"),
+        slow(40, "join range(9) r(id) using (id) where v > 0", "max(7000 // v) q"),
+    ],
+)
+def test_filter_guards_the_first_of_many_steps(count: int, reader: str, first: str) -> None:
+    rows = sql(guarded_steps(count, reader, first)).stdout.split()
+    assert sorted(rows[1:]) == ["2,1000", "3,14"]
+
+
+def test_steps_that_join_the_last_with_itself_read_their_table_once() -> None:
+    step = "select id, a.v + b.v as v from @ a join @ b using (id)"
+    tables = (f"s{n + 1} as ({step.replace('@', f's{n}')})" for n in range(20))
+    query = f"with s0 as (from 't.csv'), {', '.join(tables)} select v from s20 where id = 2"
+    assert sql(query).stdout.split() == ["v", str(7 * 2**20)]
+    assert "s0 once for 2 uses" in sql(f"explain {query}").stdout
+
+
 def test_formula_keeps_overflows_remarks_and_names() -> None:
     ones = " + 1" * 40
     overflow = sql(f"select v + 9223372036854775300{ones} from 't.csv'", code=2)

@@ -179,3 +179,28 @@ def test_recursive_query_can_join_on_or(tables: Tables) -> None:
     query = """with recursive r(n) as (select 1::bigint union all
         select n + 1 from r join cities on n = city_id or n = city_id + 3) from r"""
     assert tables.rows(query, "all=always") == tables.expected(query)
+
+
+@pytest.mark.parametrize(
+    "on", ["v - 1 = w", slow("v + -1 = w"), slow("abs(v) = w + 1"), slow("j = w and v - w > 0")]
+)
+def test_sum_gets_no_row_that_an_earlier_join_removes(tables: Tables, on: str) -> None:
+    query = f"""select count(*) from (values (1, 2, 3), (9, 2, -9223372036854775807 - 1)) x(k, j, v)
+        join shops on k = shop_city join (values (2)) y(w) on {on}"""
+    assert tables.rows(query, "join-order=always") == [["100"]]
+
+
+@pytest.mark.parametrize(
+    "on",
+    [
+        "x.a = y.b and x.s::int >= y.b or x.s = y.s",
+        slow("x.s <> 'x' and x.s::int = y.a or x.b = y.b"),
+        slow("x.s = 'x' or x.s::int = y.a"),
+        slow("x.s <> 'x' and (x.s::int = y.a or x.b = y.b)"),
+    ],
+)
+def test_condition_guards_a_cast_in_a_join_on_or(tables: Tables, on: str) -> None:
+    for join, switch in [("inner", "always"), ("left", "always"), ("inner", "off")]:
+        query = f"select x.s, y.a from odd x {join} join odd y on {on}"
+        expected = tables.expected(query.replace("x.s::int", "try_cast(x.s as int)"))
+        assert tables.rows(query, f"or-union={switch}") == expected

@@ -151,3 +151,20 @@ def test_shared_table_ends_at_the_largest_limit(tables: Tables, reader: str, is_
         select a.i, b.i from (from w limit 1) a, (from w {reader}) b"""
     assert ("fetch=777" not in tables.run(f"explain {query}", "")) == is_cut
     assert tables.rows(query, "") == tables.expected(query)
+
+
+@pytest.mark.parametrize(
+    ("first", "later"),
+    [
+        ("id from w", "id from r join w using (id)"),
+        slow("id from range(120000) a(id)", "id from (from r limit 999999) r join w using (id)"),
+    ],
+)
+def test_all_rounds_see_the_same_ties(tables: Tables, first: str, later: str) -> None:
+    query = f"""{WORST.replace("with", "with recursive")},
+        r(n, id) as (select 0, {first} union all select n + 1, {later} where n < 3)
+        select count(*) from r where n = 3"""
+    plan = tables.run(f"explain {query}", "all=off", IN_STAGES)
+    assert len(scans(plan)) == 1
+    assert not scans(plan.partition("RecursiveQueryExec")[2])
+    assert tables.rows(query, "all=off", IN_STAGES) == [["500"]]

@@ -16,7 +16,7 @@ use datafusion::physical_plan::{
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 
-type Plan = Arc<dyn ExecutionPlan>;
+use crate::trees::Plan;
 
 type Open = dyn Fn(usize, Arc<TaskContext>) -> Result<SendableRecordBatchStream> + Send + Sync;
 

@@ -10,9 +10,15 @@
     reason = "the one instance of each traversal"
 )]
 
+use std::sync::Arc;
+
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::physical_plan::ExecutionPlan;
+
+/// A physical operator, with all below it.
+pub(crate) type Plan = Arc<dyn ExecutionPlan>;
 
 type Rewritten<T> = Result<Transformed<T>>;
 

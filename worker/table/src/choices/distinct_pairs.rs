@@ -67,6 +67,7 @@ pub(crate) fn count_pairs(plan: LogicalPlan, chooser: &Chooser) -> Result<Logica
 }
 
 /// Replaces the function, and returns true, if the call counts the distinct values of a plain type.
+/// Structs and lists are keys of bytes by now (`dialect/rules/nested_order.rs`).
 fn replace_call(call: &mut Expr, input: &DFSchema) -> Result<bool> {
     let count = match call {
         Expr::Alias(alias) => return replace_call(&mut alias.expr, input),
@@ -82,7 +83,9 @@ fn replace_call(call: &mut Expr, input: &DFSchema) -> Result<bool> {
     if data_type.is_string() {
         // Each slice of a state of views would keep the texts of all groups in memory.
         *counted = cast(counted.clone(), DataType::LargeUtf8);
-    } else if !data_type.is_primitive() && data_type != DataType::Boolean {
+    } else if !data_type.is_primitive()
+        && !matches!(data_type, DataType::Boolean | DataType::LargeBinary)
+    {
         return Ok(false);
     }
     count.func = Arc::new(CountPairs(count.func.clone()).into());

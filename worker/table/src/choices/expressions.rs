@@ -1,9 +1,10 @@
 //! Tells which expressions a rule may compute for other rows than the query does.
 
-use datafusion::arrow::datatypes::{DataType, TimeUnit};
-use datafusion::common::DFSchema;
+use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
 use datafusion::common::tree_node::TreeNode;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator};
+use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::logical_expr::utils::{conjunction, split_binary, split_conjunction};
+use datafusion::logical_expr::{Case, Expr, ExprSchemable, LogicalPlan, Operator, lit};
 
 /// The usual functions in the conditions of joins. No value makes them fail, short of an overflow.
 const TOTAL_FUNCTIONS: [&str; 28] = [
@@ -38,7 +39,7 @@ const TOTAL_FUNCTIONS: [&str; 28] = [
 ];
 
 /// Returns true if some row may make an expression fail, as a divisor of 0 does.
-pub(super) fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
+pub(crate) fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
     let found = expr.exists(|inner| {
         Ok(match inner {
             Expr::BinaryExpr(binary) => {
@@ -54,6 +55,79 @@ pub(super) fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
         })
     });
     found.unwrap_or(true)
+}
+
+/// Returns true if a value near the limit of its type may make an analyzed expression fail.
+pub(crate) fn may_overflow(expr: &Expr, schema: &DFSchema) -> bool {
+    let found = expr.exists(|inner| {
+        Ok(match inner {
+            Expr::ScalarFunction(call) if matches!(call.name(), "abs" | "minus" | "plus") => {
+                inner.get_type(schema)?.is_integer()
+                    && !call
+                        .args
+                        .iter()
+                        .all(|operand| has_spare_bits(operand, schema))
+            }
+            Expr::Negative(number) => number.get_type(schema)?.is_integer(),
+            Expr::BinaryExpr(binary) if binary.op.is_numerical_operators() => matches!(
+                inner.get_type(schema)?,
+                DataType::Decimal128(DECIMAL128_MAX_PRECISION, _)
+                    | DataType::Duration(_)
+                    | DataType::Timestamp(..)
+            ),
+            _ => false,
+        })
+    });
+    found.unwrap_or(true)
+}
+
+/// Returns true for an integer of 64 bits whose value needs at most 32.
+fn has_spare_bits(integer: &Expr, schema: &DFSchema) -> bool {
+    match integer {
+        Expr::Literal(ScalarValue::Int64(Some(value)), _) => i32::try_from(*value).is_ok(),
+        Expr::Cast(cast) if *cast.field.data_type() == DataType::Int64 => cast
+            .expr
+            .get_type(schema)
+            .is_ok_and(|from| from.is_integer() && from.primitive_width() <= Some(4)),
+        _ => false,
+    }
+}
+
+/// Returns a condition that is true for the same rows. A part that may fail gets only the rows that
+/// the other parts leave undecided. DataFusion may compute both sides of `and` and `or` for all.
+pub(super) fn short_circuited(condition: &Expr, schema: &DFSchema) -> Result<Expr> {
+    match condition {
+        _ if !may_fail(condition, schema) => Ok(condition.clone()),
+        Expr::IsNotTrue(inner) => Ok(short_circuited(inner, schema)?.is_not_true()),
+        Expr::BinaryExpr(binary) if binary.op == Operator::Or => {
+            let parts = split_binary(condition, Operator::Or).into_iter();
+            first_true(parts.map(|part| short_circuited(part, schema)), true)
+        }
+        Expr::BinaryExpr(binary) if binary.op == Operator::And => {
+            let (fallible, safe): (Vec<_>, Vec<_>) = split_conjunction(condition)
+                .into_iter()
+                .partition(|part| may_fail(part, schema));
+            let safe = conjunction(safe.into_iter().cloned());
+            let parts = safe.iter().chain(fallible);
+            first_true(
+                parts.map(|part| Ok(short_circuited(part, schema)?.is_not_true())),
+                false,
+            )
+        }
+        _ => Ok(condition.clone()),
+    }
+}
+
+/// Returns a `case` that gives `result` at the first test that is true, and else the opposite.
+fn first_true(tests: impl Iterator<Item = Result<Expr>>, result: bool) -> Result<Expr> {
+    let branches = tests
+        .map(|test| Ok((Box::new(test?), Box::new(lit(result)))))
+        .collect::<Result<_>>()?;
+    Ok(Expr::Case(Case::new(
+        None,
+        branches,
+        Some(Box::new(lit(!result))),
+    )))
 }
 
 /// Returns true if an operator, or one below it, computes a column that may fail.

@@ -22,7 +22,7 @@ use datafusion::logical_expr::{
     MaterializedCtePlan, MaterializedCteScan, Operator, Projection, Union, lit,
 };
 
-use super::expressions::may_fail;
+use super::expressions::{may_fail, short_circuited};
 use super::{Chooser, Rule, label};
 use crate::trees::RewritePlan;
 
@@ -32,8 +32,6 @@ const BRANCHES_MAX: usize = 8;
 const PAIRS_PER_ROW: u64 = 16;
 /// A nested loop over fewer pairs is faster than a further stage.
 const PAIRS_MIN: u64 = 1_000_000;
-
-type Plan = Arc<LogicalPlan>;
 
 /// Rewrites an optimized plan.
 pub(crate) fn split_joins(plan: LogicalPlan, chooser: &Chooser) -> Result<LogicalPlan> {
@@ -70,6 +68,35 @@ pub(crate) fn split_joins(plan: LogicalPlan, chooser: &Chooser) -> Result<Logica
         split(join, branches).map(Transformed::yes)
     });
     Ok(rewritten?.data)
+}
+
+/// Gives the joins on `or` that were not split the same guards as the branches of those that were.
+pub(crate) fn guard_unsplit_joins(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let guarded = plan.rewrite_up_with_subqueries(|mut plan| {
+        if let LogicalPlan::Join(join) = &mut plan
+            && let Some(filter) = join.filter.as_ref().filter(|filter| !filter.is_volatile())
+            && let Ok(schema) = join.left.schema().join(join.right.schema())
+        {
+            // The other parts also stay outside, where an index of ranges finds them.
+            let (fallible, others): (Vec<_>, Vec<_>) = split_conjunction(filter)
+                .into_iter()
+                .partition(|part| is_or_with_equality(part) && may_fail(part, &schema));
+            if !fallible.is_empty() {
+                let whole = short_circuited(filter, &schema)?;
+                join.filter = conjunction(others.into_iter().cloned().chain([whole]));
+                return Ok(Transformed::yes(plan));
+            }
+        }
+        Ok(Transformed::no(plan))
+    });
+    Ok(guarded?.data)
+}
+
+fn is_or_with_equality(condition: &Expr) -> bool {
+    let operands = operands(condition);
+    let mut parts = operands.iter().flat_map(split_conjunction);
+    operands.len() > 1
+        && parts.any(|part| matches!(part, Expr::BinaryExpr(binary) if binary.op == Operator::Eq))
 }
 
 /// Returns the conditions of the joins in recursive queries. Those joins must stay, because the
@@ -123,11 +150,25 @@ fn find_branches(join: &Join) -> Option<Vec<Branch>> {
             .into_iter()
             .map(|operand| Branch::new(operand, &others, join, &schema))
             .collect::<Option<_>>()?;
-        branches
-            .iter()
-            .any(|branch| !branch.on.is_empty())
-            .then_some(branches)
+        let has_keys = branches.iter().any(|branch| !branch.on.is_empty());
+        (has_keys && !has_guarding_branch(&branches, &schema)).then_some(branches)
     })
+}
+
+/// Returns true for a join like `a.code = 'none' or a.code::int = b.id`. A hash join would compute
+/// its key also for the rows that the earlier branch takes.
+fn has_guarding_branch(branches: &[Branch], schema: &DFSchema) -> bool {
+    let mut is_tested = [false; 2];
+    for branch in branches {
+        for (side, conditions) in branch.of_sides.iter().enumerate() {
+            let keys = branch.on.iter().map(|(left, right)| [left, right][side]);
+            if is_tested[side] && keys.chain(conditions).any(|expr| may_fail(expr, schema)) {
+                return true;
+            }
+            is_tested[side] |= branch.on.is_empty() && !conditions.is_empty();
+        }
+    }
+    false
 }
 
 /// Returns the operands of an `or`. `a.id in (b.sender, b.receiver)` has two as well.
@@ -186,7 +227,12 @@ impl Branch {
     }
 
     /// Joins two sides, without the pairs that match one of the `earlier` branches.
-    fn join(&self, mut sides: [Plan; 2], join_type: JoinType, earlier: &[Self]) -> Result<Plan> {
+    fn join(
+        &self,
+        mut sides: [Arc<LogicalPlan>; 2],
+        join_type: JoinType,
+        earlier: &[Self],
+    ) -> Result<Arc<LogicalPlan>> {
         for (side, conditions) in sides.iter_mut().zip(&self.of_sides) {
             if let Some(condition) = conjunction(conditions.iter().cloned()) {
                 *side = Arc::new(LogicalPlan::Filter(Filter::try_new(
@@ -198,8 +244,11 @@ impl Branch {
         let excluded = earlier
             .iter()
             .map(|branch| branch.whole.clone().is_not_true());
-        let filter = conjunction(self.rest.iter().cloned().chain(excluded));
         let [left, right] = sides;
+        let schema = left.schema().join(right.schema())?;
+        let filter = conjunction(self.rest.iter().cloned().chain(excluded))
+            .map(|filter| short_circuited(&filter, &schema))
+            .transpose()?;
         let join = Join::try_new(
             left,
             right,
@@ -280,13 +329,13 @@ fn only_reads(plan: &LogicalPlan) -> bool {
 }
 
 struct SplitJoin {
-    sides: [Plan; 2],
+    sides: [Arc<LogicalPlan>; 2],
     branches: Vec<Branch>,
 }
 
 impl SplitJoin {
     /// Returns plans that have the rows of the join between them, each row once.
-    fn union_inputs(&self, join: &Join) -> Result<Vec<Plan>> {
+    fn union_inputs(&self, join: &Join) -> Result<Vec<Arc<LogicalPlan>>> {
         let outer_sides: &[usize] = match join.join_type {
             JoinType::LeftSemi => return self.matched(0),
             JoinType::RightSemi => return self.matched(1),
@@ -312,7 +361,7 @@ impl SplitJoin {
     }
 
     /// Returns for each branch the rows of a side that find their first partner in it.
-    fn matched(&self, side: usize) -> Result<Vec<Plan>> {
+    fn matched(&self, side: usize) -> Result<Vec<Arc<LogicalPlan>>> {
         let mut inputs = Vec::new();
         for (number, branch) in self.branches.iter().enumerate() {
             let mut sides = self.sides.clone();
@@ -327,7 +376,7 @@ impl SplitJoin {
     }
 
     /// Returns the rows of a side that find a partner in none of these branches.
-    fn unmatched(&self, side: usize, branches: &[Branch]) -> Result<Plan> {
+    fn unmatched(&self, side: usize, branches: &[Branch]) -> Result<Arc<LogicalPlan>> {
         let mut sides = self.sides.clone();
         for branch in branches {
             sides[side] = branch.join(
@@ -341,7 +390,7 @@ impl SplitJoin {
 }
 
 /// Gives the rows of one side all columns of an outer join.
-fn with_nulls(side: Plan, join: &Join) -> Result<Plan> {
+fn with_nulls(side: Arc<LogicalPlan>, join: &Join) -> Result<Arc<LogicalPlan>> {
     let mut columns = Vec::new();
     for (column, field) in join.schema.columns().into_iter().zip(join.schema.fields()) {
         columns.push(if side.schema().has_column(&column) {

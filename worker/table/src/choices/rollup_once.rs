@@ -28,9 +28,7 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Physical
 
 use super::{Chooser, Rule};
 use crate::inspect::estimated_rows;
-use crate::trees::RewriteTree;
-
-type Plan = Arc<dyn ExecutionPlan>;
+use crate::trees::{Plan, RewriteTree};
 
 /// Fewer rows are not worth another operator.
 const ROWS_MIN: u64 = 1_000;

@@ -34,7 +34,7 @@ use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Location;
 use futures_util::FutureExt;
 
-use super::growth::{fences, formulas, pins};
+use super::growth::{fences, filters, formulas, pins, repeats};
 use super::rules::{
     correlated_in, distinct_keys, durations, extremes, grouping_sets, guards, inherited_order,
     integers, join_keys, joins, lateral, logarithms, lookups, lost_orders, mixed_orders,
@@ -98,12 +98,15 @@ impl<'s> ScriptPasses<'s> {
     ) -> Result<ast::Statement> {
         let mut tree = parsed.tree.clone();
 
-        // Lets names match in any letter case. The next two passes compare names exactly, so they
+        // Lets names match in any letter case. The next three passes compare names exactly, so they
         // must follow it. `queries.rs`
         self.spellings.apply(&mut tree);
 
         // Computes a common table once if it calls a function like `random`. `corrections.slt`
         self.volatile.materialize(&mut tree);
+
+        // Does the same if the copies of a table would multiply. `test_growth.py`
+        repeats::materialize(&mut tree);
 
         // Rewrites `using`, `order by all`, `summarize`, and names that both a column and an item
         // of `select` have. `corrections.slt`, `order.slt`
@@ -289,7 +292,15 @@ pub(crate) async fn physical_plan(
 
     // Keeps `n > 0 and total / n > 1` from failing. `test_answers.py`
     let optimized = guards::guard_divisions(optimized, state)?;
+
+    // Lets a filter guard the steps before a fence. It follows `guard_divisions`, which cannot look
+    // into the calls that it makes. `test_growth.py`
+    let optimized = filters::pass_fences(optimized, state)?;
     let optimized = choose(optimized, &chooser)?;
+
+    // Lets the conditions of a join on `or` guard each other. It follows the rules that take
+    // conditions apart. `test_joins.py`
+    let optimized = or_union::guard_unsplit_joins(optimized)?;
 
     // Computes the keys of a join below it, so that all workers make the same plan. It follows the
     // optimizer, which finds those keys. `corrections.slt`

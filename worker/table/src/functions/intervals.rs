@@ -13,6 +13,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, Volatility, cast, create_udf};
 
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+const NANOSECONDS_PER_DAY: i64 = 86_400_000_000_000;
 
 /// Calls are equal only if they share the function, and `group by` compares them.
 static TIMES: LazyLock<ScalarUDF> = LazyLock::new(|| {
@@ -155,9 +156,38 @@ fn measure(operands: &[ColumnarValue]) -> Result<ColumnarValue> {
         .as_primitive::<IntervalMonthDayNanoType>()
         .unary(|interval| {
             let days = i128::from(interval.months) * 30 + i128::from(interval.days);
-            days * 86_400_000_000_000 + i128::from(interval.nanoseconds)
+            days * i128::from(NANOSECONDS_PER_DAY) + i128::from(interval.nanoseconds)
         });
     Ok(ColumnarValue::Array(Arc::new(
         lengths.with_data_type(NANOSECONDS),
     )))
+}
+
+static WITH_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {
+    create_udf(
+        "interval_with_days",
+        vec![INTERVAL],
+        INTERVAL,
+        Volatility::Immutable,
+        Arc::new(carry_days),
+    )
+});
+
+/// Makes a day of each 24 hours of an interval or a duration.
+pub(crate) fn with_days(interval: Expr) -> Expr {
+    WITH_DAYS.call(vec![cast(interval, INTERVAL)])
+}
+
+fn carry_days(operands: &[ColumnarValue]) -> Result<ColumnarValue> {
+    let carried: IntervalMonthDayNanoArray = ColumnarValue::values_to_arrays(operands)?[0]
+        .as_primitive::<IntervalMonthDayNanoType>()
+        .try_unary(|interval| {
+            let days = i64::from(interval.days) + interval.nanoseconds / NANOSECONDS_PER_DAY;
+            let rest = interval.nanoseconds % NANOSECONDS_PER_DAY;
+            i32::try_from(days)
+                .map(|days| IntervalMonthDayNano::new(interval.months, days, rest))
+                .or(Err(days))
+        })
+        .map_err(|days| ArrowError::ArithmeticOverflow(format!("an interval of {days} days")))?;
+    Ok(ColumnarValue::Array(Arc::new(carried)))
 }

@@ -29,7 +29,7 @@ use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::common::Result;
 use datafusion::logical_expr::physical_planning_context::{ScalarSubqueryResults, SubqueryIndex};
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::physical_plan::{ExecutionPlan, Partitioning, PhysicalExpr, displayable};
+use datafusion::physical_plan::{Partitioning, PhysicalExpr, displayable};
 use vivat_shared::stage::{StageInput, StageSpec};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -52,9 +52,8 @@ use crate::plan::script::{PlanInputs, Script};
 use crate::plan::usage::is_look;
 use crate::removal::{OldFiles, Removal};
 use crate::sink::{Layout, TableLayout};
+use crate::trees::Plan;
 use crate::tuning::Tuning;
-
-type Plan = Arc<dyn ExecutionPlan>;
 
 /// The first line of `explain`, if the query is not divided.
 pub(crate) const ONE_TASK: &str = "One task on one worker runs:";

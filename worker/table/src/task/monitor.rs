@@ -28,9 +28,8 @@ use super::slow_joins::{JoinMeter, SlowJoins};
 use crate::dialect::syntax::SqlError;
 use crate::differences::DescendingKeys;
 use crate::stages::JoinOutline;
+use crate::trees::Plan;
 use crate::tuning::MemoryStrategy;
-
-type Plan = Arc<dyn ExecutionPlan>;
 
 const NAME: &str = "MonitorExec";
 /// An operator is blamed if it has taken this part of a slot's memory since its last output.

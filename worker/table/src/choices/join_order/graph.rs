@@ -11,7 +11,7 @@ use datafusion::common::{Column, DFSchema, JoinType, NullEquality, Result, Table
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection};
 
-use crate::choices::expressions::may_fail;
+use crate::choices::expressions::{may_fail, may_overflow};
 use crate::trees::RewriteTree;
 
 /// The prefix of the column with which `InheritOrder` breaks ties.
@@ -41,8 +41,8 @@ pub(super) struct Key {
 #[derive(Debug)]
 pub(super) struct Condition {
     pub(super) expr: Expr,
-    /// It is tested as soon as these tables are joined. If it may fail, they are all that were
-    /// joined before it in the query: one of them may remove the rows that make it fail.
+    /// It is tested as soon as these tables are joined. If it may fail or overflow, they are all
+    /// that were joined before it in the query: one of them may remove the rows that make it fail.
     pub(super) tables: TableSet,
     pub(super) may_fail: bool,
 }
@@ -167,7 +167,7 @@ impl JoinGraph {
             };
             for part in split_conjunction(filter) {
                 let (expr, may_fail) = (restate(part, &schema, &both)?, may_fail(part, &schema));
-                let tables = if may_fail {
+                let tables = if may_fail || may_overflow(part, &schema) {
                     tables
                 } else {
                     self.tables_of(&expr)
@@ -269,8 +269,12 @@ fn may_move(join: &Join, duplicates: Duplicates) -> bool {
         && join.null_equality == NullEquality::NullEqualsNothing
         && !join.filter.as_ref().is_some_and(Expr::is_volatile)
         && join.on.iter().all(|(left, right)| {
-            !may_fail(left, join.left.schema()) && !may_fail(right, join.right.schema())
+            is_total(left, join.left.schema()) && is_total(right, join.right.schema())
         })
+}
+
+fn is_total(key: &Expr, schema: &DFSchema) -> bool {
+    !may_fail(key, schema) && !may_overflow(key, schema)
 }
 
 fn plain_column(expr: &Expr) -> Option<&Column> {

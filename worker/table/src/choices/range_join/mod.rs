@@ -40,9 +40,8 @@ use futures_util::{TryStreamExt, stream};
 use self::bounds::Condition;
 pub(crate) use self::keyed::with_optional_index;
 use super::{Chooser, Rule, label};
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{Plan, RewritePlan, RewriteTree};
 
-type Plan = Arc<dyn ExecutionPlan>;
 type ExprRef = Arc<dyn PhysicalExpr>;
 
 /// The positions of the sides in arrays of two.

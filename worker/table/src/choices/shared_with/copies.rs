@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, Result};
-use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, MaterializedCtePlan};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, MaterializedCtePlan, RecursiveQuery};
 
 use super::filters::{self, FilteredColumns};
 use crate::choices::expressions::may_fail;
@@ -23,15 +23,8 @@ pub(super) struct Copies {
 
 /// Returns the repeated parts that group, join or pick among ties, the largest first.
 pub(super) fn find(plan: &LogicalPlan) -> Result<Vec<Copies>> {
-    let (mut names, mut search) = (BTreeSet::new(), Search::default());
-    plan.apply_with_subqueries(|plan| {
-        if let LogicalPlan::SubqueryAlias(table) = plan
-            && !names.insert(table.alias.table().to_owned())
-        {
-            search.repeated_names.insert(table.alias.table().to_owned());
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })?;
+    let mut search = Search::default();
+    search.add_names(plan, &mut BTreeSet::new())?;
     if !search.repeated_names.is_empty() {
         search.visit(plan, None, &FilteredColumns::new())?;
     }
@@ -101,6 +94,8 @@ fn add_outer_columns(plan: &LogicalPlan, outer: &mut Vec<Column>) -> Result<()> 
 #[derive(Default)]
 struct Search {
     repeated_names: BTreeSet<String>,
+    /// The recursive tables whose repeated terms are around the current operator.
+    recursive_names: Vec<String>,
     /// The parts by the number of their operators.
     by_size: BTreeMap<usize, Vec<Copies>>,
 }
@@ -112,9 +107,52 @@ struct Subtree {
     groups_or_joins: bool,
     /// Only operators with one input lie above the one that picks.
     picks_among_ties: bool,
+    /// Its rows may change from one round of a recursive table to the next.
+    reads_round: bool,
 }
 
 impl Search {
+    fn add_names(&mut self, plan: &LogicalPlan, seen: &mut BTreeSet<String>) -> Result<()> {
+        plan.apply_with_subqueries(|plan| {
+            match plan {
+                LogicalPlan::SubqueryAlias(table)
+                    if !seen.insert(table.alias.table().to_owned()) =>
+                {
+                    self.repeated_names.insert(table.alias.table().to_owned());
+                }
+                // Each round reads the tables of this term again, so it is searched twice.
+                LogicalPlan::RecursiveQuery(query) => {
+                    self.add_names(&query.recursive_term, seen)?
+                }
+                _ => {}
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(())
+    }
+
+    fn visit_recursive(&mut self, query: &RecursiveQuery) -> Result<Subtree> {
+        self.visit(&query.static_term, None, &FilteredColumns::new())?;
+        self.recursive_names.push(query.name.clone());
+        self.visit(&query.recursive_term, None, &FilteredColumns::new())?;
+        self.recursive_names.pop();
+        Ok(Subtree {
+            reads_round: !self.recursive_names.is_empty(),
+            ..Subtree::default()
+        })
+    }
+
+    /// Returns true for a scan of the last round, and for a table that each round materializes.
+    fn reads_round(&self, plan: &LogicalPlan) -> bool {
+        self.recursive_names.iter().any(|name| match plan {
+            LogicalPlan::TableScan(scan) => scan.table_name.table() == name,
+            other => matches!(
+                other,
+                LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(_))
+            ),
+        })
+    }
+
     /// `name` is that of the nearest repeated table around the plan.
     fn visit(
         &mut self,
@@ -123,8 +161,13 @@ impl Search {
         filtered: &FilteredColumns,
     ) -> Result<Subtree> {
         let name = match plan {
-            // Its rows change from round to round.
-            LogicalPlan::RecursiveQuery(_) => return Ok(Subtree::default()),
+            LogicalPlan::RecursiveQuery(query) => return self.visit_recursive(query),
+            _ if self.reads_round(plan) => {
+                return Ok(Subtree {
+                    reads_round: true,
+                    ..Subtree::default()
+                });
+            }
             LogicalPlan::SubqueryAlias(table)
                 if self.repeated_names.contains(table.alias.table()) =>
             {
@@ -139,6 +182,7 @@ impl Search {
                 LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) | LogicalPlan::Join(_)
             ),
             picks_among_ties: picks_among_ties(plan),
+            reads_round: false,
         };
         let inputs = plan.inputs();
         for input in &inputs {
@@ -147,17 +191,19 @@ impl Search {
             let below = self.visit(input, name, &below)?;
             subtree.operators += below.operators;
             subtree.groups_or_joins |= below.groups_or_joins;
+            subtree.reads_round |= below.reads_round;
             subtree.picks_among_ties |= below.picks_among_ties && inputs.len() == 1;
         }
         plan.apply_subqueries(|subquery| {
-            subtree.operators += self
-                .visit(subquery, name, &FilteredColumns::new())?
-                .operators;
+            let below = self.visit(subquery, name, &FilteredColumns::new())?;
+            subtree.operators += below.operators;
+            subtree.reads_round |= below.reads_round;
             Ok(TreeNodeRecursion::Continue)
         })?;
 
         if let Some(name) = name
             && (subtree.groups_or_joins || subtree.picks_among_ties)
+            && !subtree.reads_round
             && can_be_stored(plan)
         {
             self.add(plan, name, &subtree, filters::reach_scan(plan, filtered));
@@ -166,18 +212,25 @@ impl Search {
     }
 
     fn add(&mut self, plan: &LogicalPlan, name: &str, subtree: &Subtree, is_filtered: bool) {
+        // One use in a recursive term stands for those of all rounds.
+        let count = if self.recursive_names.is_empty() {
+            1
+        } else {
+            2
+        };
+        let filtered = if is_filtered { count } else { 0 };
         let known = self.by_size.entry(subtree.operators).or_default();
         match known.iter_mut().find(|copies| is_copy(plan, &copies.plan)) {
             Some(copies) => {
-                copies.count += 1;
-                copies.filtered += usize::from(is_filtered);
+                copies.count += count;
+                copies.filtered += filtered;
             }
             None => known.push(Copies {
                 plan: plan.clone(),
                 name: name.to_owned(),
                 picks_among_ties: subtree.picks_among_ties,
-                filtered: usize::from(is_filtered),
-                count: 1,
+                filtered,
+                count,
             }),
         }
     }

@@ -154,9 +154,7 @@ fn share(plan: LogicalPlan, copies: &Copies) -> Result<LogicalPlan> {
 
 fn replace_copies(plan: LogicalPlan, old: &LogicalPlan, new: &LogicalPlan) -> Result<LogicalPlan> {
     let replaced = plan.transform_down_with_subqueries(|plan| {
-        Ok(if matches!(plan, LogicalPlan::RecursiveQuery(_)) {
-            Transformed::new(plan, false, TreeNodeRecursion::Jump)
-        } else if is_copy(&plan, old) {
+        Ok(if is_copy(&plan, old) {
             Transformed::yes(new.clone())
         } else {
             Transformed::no(plan)

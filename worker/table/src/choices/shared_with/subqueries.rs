@@ -9,13 +9,10 @@ use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::materialized_cte::MaterializedCteScanExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 
-use crate::trees::RewriteTree;
-
-type Plan = Arc<dyn ExecutionPlan>;
+use crate::trees::{Plan, RewriteTree};
 
 #[derive(Debug)]
 pub(crate) struct SubqueriesInTurn;

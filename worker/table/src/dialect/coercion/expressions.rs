@@ -3,6 +3,7 @@
 use std::iter::once;
 use std::sync::Arc;
 
+use datafusion::arrow::compute::DatePart;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::functions::expr_fn::nullif;
@@ -19,7 +20,7 @@ use super::{quotients, zones};
 use crate::dialect::growth::may_copy;
 use crate::functions::PIN;
 use crate::functions::whole::WHOLE;
-use crate::inspect::columns;
+use crate::inspect::{columns, date_part};
 
 impl Coercion {
     /// Rewrites an expression whose operands are rewritten already.
@@ -117,6 +118,13 @@ impl Coercion {
             | ("array_prepend", [item, list]) => self.with_items(item, list, scope),
             (WHOLE, [division]) => {
                 self.has_changed |= quotients::truncate(division, scope);
+                Ok(())
+            }
+            ("date_part", [part, interval])
+                if matches!(date_part(part), Some(DatePart::Day | DatePart::Hour))
+                    && matches!(scope.data_type(interval), DataType::Interval(_)) =>
+            {
+                *interval = self.give_days(std::mem::take(interval), scope)?.data;
                 Ok(())
             }
             // `at time zone 'UTC'` is how a query itself gives an instant its zone.

@@ -10,6 +10,7 @@
 //! ```
 
 mod choices;
+mod days;
 mod expressions;
 mod operands;
 mod operators;

@@ -1,9 +1,10 @@
 //! Applies the table to expressions that meet.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
-use datafusion::common::{DFSchema, DFSchemaRef, Result, plan_err};
+use datafusion::common::{DFSchema, Result, plan_err};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, MaterializedCteId, cast};
 
 use super::table::{Meeting, Place, holds, is_null_word, rank};
@@ -83,8 +84,8 @@ pub(super) struct Coercion {
     /// A choice gives values where DataFusion would give texts.
     pub(super) has_unquoted: bool,
     pub(super) has_changed: bool,
-    /// The columns of the common tables that are computed once.
-    pub(super) materialized: HashMap<MaterializedCteId, DFSchemaRef>,
+    /// The common tables that are computed once.
+    pub(super) materialized: HashMap<MaterializedCteId, Arc<LogicalPlan>>,
 }
 
 impl Coercion {

@@ -22,8 +22,7 @@ impl Coercion {
         match plan {
             LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(mut table)) => {
                 table.cte = Arc::new(self.plan(Arc::unwrap_or_clone(table.cte))?);
-                self.materialized
-                    .insert(table.id, table.cte.schema().clone());
+                self.materialized.insert(table.id, table.cte.clone());
                 table.continuation = Arc::new(self.plan(Arc::unwrap_or_clone(table.continuation))?);
                 Ok(LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(
                     table,
@@ -31,7 +30,7 @@ impl Coercion {
             }
             LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(mut scan)) => {
                 if let Some(now) = self.materialized.get(&scan.id).filter(|_| self.has_changed) {
-                    scan.schema = with_types(&scan.schema, now)?;
+                    scan.schema = with_types(&scan.schema, now.schema())?;
                 }
                 Ok(LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(
                     scan,

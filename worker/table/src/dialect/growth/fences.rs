@@ -27,7 +27,7 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use super::{HEIGHT_MAX, INLINED_NODES_MAX, operands, weight};
 use crate::choices::expressions::has_failing_column;
 use crate::lineage::{Origin, origin};
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, RewriteTree};
 
 pub(crate) const FENCE: &str = "fence";
 
@@ -49,7 +49,8 @@ pub(crate) fn add(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 /// Returns true if a fence could keep a filter from guarding an earlier step, like `1 / n`, and if
-/// the plan is small enough to do without fences.
+/// the plan is small enough to do without fences. DataFusion then moves its filters, which pass
+/// more operators than those that `filters` moves.
 fn must_let_filters_pass(plan: &LogicalPlan) -> Result<bool> {
     let (mut has_filter, mut needs_guard, mut needs_fences) = (false, false, false);
     // Measuring takes as long as a size is large. So it goes upwards, and ends at the bounds.
@@ -105,7 +106,7 @@ fn fence_items(projection: &mut Projection) -> Result<()> {
 
 /// The call names the expression's columns once more. DataFusion merges two projections into a
 /// higher one unless a computed column is used twice.
-fn fence(expr: &Expr) -> Expr {
+pub(super) fn fence(expr: &Expr) -> Expr {
     let columns = BTreeSet::from_iter(expr.column_refs());
     let mut arguments = vec![expr.clone()];
     arguments.extend(columns.into_iter().cloned().map(Expr::Column));
@@ -114,6 +115,17 @@ fn fence(expr: &Expr) -> Expr {
 
 fn is_fence(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call) if call.name() == FENCE)
+}
+
+/// Returns what an item of a projection computes.
+pub(super) fn without_fences(item: &Expr) -> Result<Expr> {
+    let plain = item.clone().rewrite_up(|part| {
+        Ok(Transformed::yes(match part {
+            Expr::ScalarFunction(mut call) if call.name() == FENCE => call.args.swap_remove(0),
+            other => other.unalias(),
+        }))
+    });
+    Ok(plain?.data)
 }
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
@@ -173,7 +185,7 @@ fn is_above_fence(plan: &LogicalPlan) -> Result<bool> {
 }
 
 /// Returns true if a plan ends with projections of which one has a fence.
-fn is_fenced(plan: &LogicalPlan) -> Result<bool> {
+pub(super) fn is_fenced(plan: &LogicalPlan) -> Result<bool> {
     match plan {
         LogicalPlan::SubqueryAlias(alias) => is_fenced(&alias.input),
         LogicalPlan::Projection(projection) => {

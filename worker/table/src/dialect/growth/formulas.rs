@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -25,9 +25,8 @@ use datafusion::logical_expr::{
     Signature, Volatility,
 };
 use parking_lot::Mutex;
-use xxhash_rust::xxh3::Xxh3;
 
-use super::parts::{Part, PartPlanner, input_column};
+use super::parts::{Part, PartPlanner, digest, input_column};
 use super::{HEIGHT_MAX, is_higher, weight};
 use crate::inspect::pinned;
 use crate::trees::{RewritePlan, RewriteTree};
@@ -218,15 +217,9 @@ impl Formula {
             arguments, inputs, ..
         } = builder;
 
-        let mut hasher = Xxh3::new();
-        hasher.update(format!("{top} {inputs:?}").as_bytes());
-        // The text lacks some parentheses.
-        top.apply(|node| {
-            hasher.update(node.variant_name().as_bytes());
-            Ok(TreeNodeRecursion::Continue)
-        })?;
+        let hash = digest(&top, &format!("{inputs:?}"))?;
         let formula = Self {
-            name: format!("formula_{:016x}", hasher.digest()),
+            name: format!("formula_{hash:016x}"),
             signature: match arguments.len() {
                 0 => Signature::nullary(volatility),
                 count => Signature::any(count, volatility),

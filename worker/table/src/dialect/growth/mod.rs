@@ -9,13 +9,16 @@
 //! - `pins` notes the types within a higher one, while the plan is built and coerced.
 //! - `formulas` then makes one call of it, whose parts are planned one by one.
 //! - `fences` keeps filters from building a higher one.
+//! - `filters` takes those past the fences that may guard an earlier step.
 //!
-//! A query within the bound is left as it is.
+//! A query within the bound is left as it is. `repeats` bounds the copies of whole tables.
 
 pub(crate) mod fences;
+pub(super) mod filters;
 pub(super) mod formulas;
 mod parts;
 pub(crate) mod pins;
+pub(super) mod repeats;
 
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;

@@ -7,7 +7,7 @@ use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::compute::{cast, is_null};
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, Result, internal_err};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::execution_props::ExecutionProps;
@@ -17,12 +17,34 @@ use datafusion::logical_expr::{EmptyRelation, Expr, ExprSchemable, LogicalPlan, 
 use datafusion::optimizer::Analyzer;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
+use xxhash_rust::xxh3::Xxh3;
 
 use crate::trees::RewriteTree;
 
 /// Returns the column by which a part reads one of its inputs.
 pub(super) fn input_column(position: usize) -> Expr {
     Expr::Column(Column::new_unqualified(position.to_string()))
+}
+
+pub(super) fn input_schema(inputs: Vec<DataType>) -> Result<DFSchema> {
+    let fields: Fields = inputs
+        .into_iter()
+        .enumerate()
+        .map(|(position, data_type)| Field::new(position.to_string(), data_type, true))
+        .collect();
+    DFSchema::try_from(Schema::new(fields))
+}
+
+/// Hashes an expression and a description of its inputs, for the name of a call that hides them.
+pub(super) fn digest(top: &Expr, inputs: &str) -> Result<u64> {
+    let mut hasher = Xxh3::new();
+    hasher.update(format!("{top} {inputs}").as_bytes());
+    // The text lacks some parentheses.
+    top.apply(|node| {
+        hasher.update(node.variant_name().as_bytes());
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(hasher.digest())
 }
 
 /// What a part needs of its session.
@@ -43,12 +65,7 @@ impl PartPlanner {
 
     /// Plans an expression over inputs of these types.
     pub(super) fn plan(&self, expr: &Expr, inputs: Vec<DataType>) -> Result<Part> {
-        let fields: Fields = inputs
-            .into_iter()
-            .enumerate()
-            .map(|(position, data_type)| Field::new(position.to_string(), data_type, true))
-            .collect();
-        let schema = Arc::new(DFSchema::try_from(Schema::new(fields))?);
+        let schema = Arc::new(input_schema(inputs)?);
         let analyzed = self.analyze(expr.clone(), &schema)?;
         let data_type = analyzed.get_type(schema.as_ref())?;
 

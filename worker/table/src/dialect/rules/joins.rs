@@ -7,21 +7,17 @@
 //! Each task builds that table anew. So a side that fits the memory is still shuffled if there are
 //! many tasks.
 
-use std::sync::Arc;
-
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, Result};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, PartitionMode};
-use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 
 use crate::choices::range_join::nested_loop;
 use crate::inspect::estimated_rows;
-use crate::trees::RewriteTree;
+use crate::trees::{Plan, RewriteTree};
 use crate::tuning::Tuning;
-
-type Plan = Arc<dyn ExecutionPlan>;
 
 /// What the tasks of a join need of its two sides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -15,12 +15,10 @@ use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 
-use crate::trees::RewriteTree;
-
-type Plan = Arc<dyn ExecutionPlan>;
+use crate::trees::{Plan, RewriteTree};
 
 #[derive(Debug)]
 pub(crate) struct RestoreOrders;

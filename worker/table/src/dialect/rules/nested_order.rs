@@ -92,6 +92,10 @@ fn comparison(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
         Expr::ScalarFunction(call) if matches!(call.name(), "greatest" | "least") => {
             call.args.iter_mut().collect()
         }
+        // DataFusion would keep each distinct value as an array of its own, which is slow.
+        Expr::AggregateFunction(call) if call.params.distinct && call.func.name() == "count" => {
+            call.params.args.iter_mut().collect()
+        }
         _ => Vec::new(),
     };
     let Some(data_type) = operands

@@ -26,9 +26,7 @@ use datafusion::physical_plan::{
 use self::calls::Call;
 use self::stream::Windows;
 use crate::inspect::has_expression;
-use crate::trees::RewriteTree;
-
-type Plan = Arc<dyn ExecutionPlan>;
+use crate::trees::{Plan, RewriteTree};
 
 /// Replaces the window operators of `plan` that it can. `logical` is what the plan was made from.
 pub(crate) fn replace_windows(plan: Plan, logical: &LogicalPlan) -> Result<Plan> {

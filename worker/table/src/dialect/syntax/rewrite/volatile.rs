@@ -65,7 +65,7 @@ fn plain_name(name: &ObjectName) -> Option<String> {
 }
 
 /// Returns the name of each table that a query reads, once for each use.
-fn relations(query: &Query) -> Vec<String> {
+pub(in crate::dialect) fn relations(query: &Query) -> Vec<String> {
     let mut names = RelationNames(Vec::new());
     let _ = walk::visit(query, &mut names);
     names.0
