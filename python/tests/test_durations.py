@@ -25,6 +25,7 @@ QUERIES = [
         select {parts("x", "y", "(select max(x) from w)")} from w""",
     slow(f"select {parts('max(d) / 2', 'min(d / 2)')} from spans"),
     slow(f"select {parts('x')} from (select d / 2 x from spans group by rollup (d / 2))"),
+    slow("select hour(y) from (select d, n * interval 50 hour y from spans) group by cube (d, y)"),
     slow("select day(d / 2), hour(d / 2), count(*) from spans group by all"),
     slow("select n, rank() over (order by d * (n * n)) from spans"),
 ]

@@ -3,8 +3,11 @@
 use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::functions::expr_fn::abs;
 use datafusion::logical_expr::utils::{conjunction, split_binary, split_conjunction};
-use datafusion::logical_expr::{Case, Expr, ExprSchemable, LogicalPlan, Operator, lit};
+use datafusion::logical_expr::{
+    Case, Expr, ExprSchemable, LogicalPlan, Operator, cast, lit, try_cast,
+};
 
 /// The usual functions in the conditions of joins. No value makes them fail, short of an overflow.
 const TOTAL_FUNCTIONS: [&str; 28] = [
@@ -72,13 +75,41 @@ pub(crate) fn may_overflow(expr: &Expr, schema: &DFSchema) -> bool {
             Expr::BinaryExpr(binary) if binary.op.is_numerical_operators() => matches!(
                 inner.get_type(schema)?,
                 DataType::Decimal128(DECIMAL128_MAX_PRECISION, _)
-                    | DataType::Duration(_)
-                    | DataType::Timestamp(..)
             ),
             _ => false,
         })
     });
     found.unwrap_or(true)
+}
+
+/// Returns a key like `n + 1` in a form that gives null instead of an overflow. Such a value equals
+/// no integer of its type, so a join has the same rows. Returns `None` for any other key.
+pub(super) fn without_overflow(key: &Expr, schema: &DFSchema) -> Option<Expr> {
+    if !may_overflow(key, schema) {
+        return None;
+    }
+    Some(try_cast(
+        as_decimal(key, schema)?,
+        key.get_type(schema).ok()?,
+    ))
+}
+
+/// Computes a sum of integers with digits to spare.
+fn as_decimal(integer: &Expr, schema: &DFSchema) -> Option<Expr> {
+    let wide = |operand: &Expr| as_decimal(operand, schema);
+    let exact = match integer {
+        _ if !may_overflow(integer, schema) => integer.clone(),
+        Expr::ScalarFunction(call) if integer.get_type(schema).ok()?.is_integer() => {
+            match (call.name(), call.args.as_slice()) {
+                ("plus", [left, right]) => wide(left)? + wide(right)?,
+                ("minus", [left, right]) => wide(left)? - wide(right)?,
+                ("abs", [signed]) => abs(wide(signed)?),
+                _ => return None,
+            }
+        }
+        _ => return None,
+    };
+    Some(cast(exact, DataType::Decimal128(28, 0)))
 }
 
 /// Returns true for an integer of 64 bits whose value needs at most 32.

@@ -151,24 +151,8 @@ fn find_branches(join: &Join) -> Option<Vec<Branch>> {
             .map(|operand| Branch::new(operand, &others, join, &schema))
             .collect::<Option<_>>()?;
         let has_keys = branches.iter().any(|branch| !branch.on.is_empty());
-        (has_keys && !has_guarding_branch(&branches, &schema)).then_some(branches)
+        has_keys.then_some(branches)
     })
-}
-
-/// Returns true for a join like `a.code = 'none' or a.code::int = b.id`. A hash join would compute
-/// its key also for the rows that the earlier branch takes.
-fn has_guarding_branch(branches: &[Branch], schema: &DFSchema) -> bool {
-    let mut is_tested = [false; 2];
-    for branch in branches {
-        for (side, conditions) in branch.of_sides.iter().enumerate() {
-            let keys = branch.on.iter().map(|(left, right)| [left, right][side]);
-            if is_tested[side] && keys.chain(conditions).any(|expr| may_fail(expr, schema)) {
-                return true;
-            }
-            is_tested[side] |= branch.on.is_empty() && !conditions.is_empty();
-        }
-    }
-    false
 }
 
 /// Returns the operands of an `or`. `a.id in (b.sender, b.receiver)` has two as well.
@@ -233,8 +217,14 @@ impl Branch {
         join_type: JoinType,
         earlier: &[Self],
     ) -> Result<Arc<LogicalPlan>> {
-        for (side, conditions) in sides.iter_mut().zip(&self.of_sides) {
-            if let Some(condition) = conjunction(conditions.iter().cloned()) {
+        for (number, side) in sides.iter_mut().enumerate() {
+            // In `a.code = 'none' or a.code::int = b.id`, the first branch guards the key.
+            let untaken = earlier
+                .iter()
+                .filter(|branch| branch.on.is_empty() && branch.of_sides[1 - number].is_empty())
+                .map(|branch| branch.whole.clone().is_not_true());
+            if let Some(condition) = conjunction(untaken.chain(self.of_sides[number].clone())) {
+                let condition = short_circuited(&condition, side.schema())?;
                 *side = Arc::new(LogicalPlan::Filter(Filter::try_new(
                     condition,
                     side.clone(),

@@ -9,6 +9,7 @@ use datafusion::logical_expr::{Expr, Filter, Join, LogicalPlan, Projection};
 
 use super::graph::{JoinGraph, Key, TableSet};
 use super::search::Order;
+use crate::choices::expressions::without_overflow;
 
 /// Returns a plan with the columns of `schema`, which are those of the written joins.
 pub(super) fn join_in_order(
@@ -68,6 +69,15 @@ impl Chain<'_> {
         if is_smaller {
             std::mem::swap(&mut left, &mut right);
             on = on.into_iter().map(|(left, right)| (right, left)).collect();
+        }
+
+        // A key may now get rows that an earlier join had removed.
+        for (left_key, right_key) in &mut on {
+            for (key, side) in [(left_key, &left), (right_key, &right)] {
+                if let Some(total) = without_overflow(key, side.schema()) {
+                    *key = total;
+                }
+            }
         }
 
         let (fallible, safe): (Vec<_>, Vec<_>) = self

@@ -11,7 +11,7 @@ use datafusion::common::{Column, DFSchema, JoinType, NullEquality, Result, Table
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection};
 
-use crate::choices::expressions::{may_fail, may_overflow};
+use crate::choices::expressions::{may_fail, may_overflow, without_overflow};
 use crate::trees::RewriteTree;
 
 /// The prefix of the column with which `InheritOrder` breaks ties.
@@ -269,12 +269,18 @@ fn may_move(join: &Join, duplicates: Duplicates) -> bool {
         && join.null_equality == NullEquality::NullEqualsNothing
         && !join.filter.as_ref().is_some_and(Expr::is_volatile)
         && join.on.iter().all(|(left, right)| {
-            is_total(left, join.left.schema()) && is_total(right, join.right.schema())
+            are_total([(left, join.left.schema()), (right, join.right.schema())])
         })
 }
 
-fn is_total(key: &Expr, schema: &DFSchema) -> bool {
-    !may_fail(key, schema) && !may_overflow(key, schema)
+/// Returns true if two keys can be compared for any rows. Only one may become null by an overflow,
+/// because two such values could have been equal.
+fn are_total(keys: [(&Expr, &DFSchema); 2]) -> bool {
+    keys.iter().any(|(key, schema)| !may_overflow(key, schema))
+        && keys.iter().all(|(key, schema)| {
+            !may_fail(key, schema)
+                && (!may_overflow(key, schema) || without_overflow(key, schema).is_some())
+        })
 }
 
 fn plain_column(expr: &Expr) -> Option<&Column> {

@@ -24,7 +24,7 @@ pub(super) struct Copies {
 /// Returns the repeated parts that group, join or pick among ties, the largest first.
 pub(super) fn find(plan: &LogicalPlan) -> Result<Vec<Copies>> {
     let mut search = Search::default();
-    search.add_names(plan, &mut BTreeSet::new())?;
+    search.add_names(plan)?;
     if !search.repeated_names.is_empty() {
         search.visit(plan, None, &FilteredColumns::new())?;
     }
@@ -112,21 +112,22 @@ struct Subtree {
 }
 
 impl Search {
-    fn add_names(&mut self, plan: &LogicalPlan, seen: &mut BTreeSet<String>) -> Result<()> {
-        plan.apply_with_subqueries(|plan| {
-            match plan {
-                LogicalPlan::SubqueryAlias(table)
-                    if !seen.insert(table.alias.table().to_owned()) =>
-                {
-                    self.repeated_names.insert(table.alias.table().to_owned());
-                }
-                // Each round reads the tables of this term again, so it is searched twice.
-                LogicalPlan::RecursiveQuery(query) => {
-                    self.add_names(&query.recursive_term, seen)?
-                }
-                _ => {}
+    fn add_names(&mut self, plan: &LogicalPlan) -> Result<()> {
+        let mut seen = BTreeSet::new();
+        let mut add = |plan: &LogicalPlan| -> Result<TreeNodeRecursion> {
+            if let LogicalPlan::SubqueryAlias(table) = plan
+                && !seen.insert(table.alias.table().to_owned())
+            {
+                self.repeated_names.insert(table.alias.table().to_owned());
             }
             Ok(TreeNodeRecursion::Continue)
+        };
+        plan.apply_with_subqueries(|plan| match plan {
+            // Each round reads the tables of this term again, so it is searched twice.
+            LogicalPlan::RecursiveQuery(query) => {
+                query.recursive_term.apply_with_subqueries(&mut add)
+            }
+            other => add(other),
         })?;
         Ok(())
     }

@@ -8,8 +8,8 @@
 //! sum with a local time would change with days. So only `day` and `hour` see the days.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, Result};
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan, MaterializedCtePlan};
 
@@ -68,15 +68,17 @@ impl Coercion {
                             .map(|(input, column)| (input.clone(), column)),
                     );
                 }
-                // The column may come from anything that the operator computes or reads.
+                // Unless the column is passed on, it may come from anything that the operator has.
                 _ => {
                     let inputs = &plan.inputs();
                     let schema = &merge_schema(inputs);
-                    for expr in plan
-                        .expressions()
-                        .into_iter()
-                        .chain(schema.iter().map(Expr::from))
-                    {
+                    let own = Column::from(plan.schema().qualified_field(column));
+                    let candidates = if schema.has_column(&own) {
+                        vec![Expr::Column(own)]
+                    } else {
+                        [plan.expressions(), schema.iter().map(Expr::from).collect()].concat()
+                    };
+                    for expr in candidates {
                         found |= search(&expr, Scope { schema, inputs }, &mut open)?;
                     }
                 }

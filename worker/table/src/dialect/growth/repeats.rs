@@ -40,7 +40,7 @@ impl VisitorMut for Repeats {
             }
             has_too_many |= copies > COPIES_MAX.max(uses);
             readers.push((relations(&table.query), copies));
-            if uses > 1 && copies > 1 {
+            if uses > 1 && copies > uses {
                 repeated.push(table);
             }
         }
