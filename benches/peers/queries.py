@@ -83,7 +83,9 @@ def write_queries(number: int, text: str, queries: str) -> None:
 
 def tpcds(source: str, queries: str) -> None:
     for path in Path(source).glob("q*.sql"):
-        write_queries(int(path.stem[1:]), path.read_text(), queries)
+        # DuckDB reserves the word `at`, which one query has as a name.
+        text = path.read_text().replace(") at,", ') "at",')
+        write_queries(int(path.stem[1:]), text, queries)
 
 
 def tpch(crate: str, queries: str) -> None:

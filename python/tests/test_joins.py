@@ -183,11 +183,11 @@ def test_recursive_query_can_join_on_or(tables: Tables) -> None:
 
 @pytest.mark.parametrize(
     "on",
-    ["v - 1 = w", slow("abs(v) + -1 = w"), slow("abs(v) = w + 1"), slow("j = w and v - w > 0")],
+    ["v - 1 = w", slow("abs(v) + -1 = w"), slow("abs(v) = w + 1"), slow("j = w and v - u > 0")],
 )
 def test_sum_gets_no_row_that_an_earlier_join_removes(tables: Tables, on: str) -> None:
     query = f"""select count(*) from (values (1, 2, 3), (9, 2, -9223372036854775807 - 1)) x(k, j, v)
-        join shops on k = shop_city join (values (2)) y(w) on {on}"""
+        join shops on k = shop_city join (values (2, 1)) y(w, u) on {on}"""
     assert ("join-order" in tables.choices(query, "join-order=always")) == ("w + 1" not in on)
     assert tables.rows(query, "join-order=always") == [["100"]]
 

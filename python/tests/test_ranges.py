@@ -129,3 +129,11 @@ def test_small_range_is_the_side_that_all_tasks_read(tables: Tables) -> None:
     assert "RangeJoinExec: bounds=2, else NestedLoopJoinExec: join_type=Right" in plan
     assert "range-index: r is the smaller side, about 20 rows" in plan
     assert "RangeJoinExec" not in tables.run(query, "range-index=off")
+
+
+def test_whole_days_in_a_condition_need_no_calendar(tables: Tables) -> None:
+    ranges = ["a.day between b.day - 3 and b.day + 30", "a.day < b.day + interval 1 month"]
+    query = united([f"{PAIRS} from a join b on a.id % 50 = b.id and {text}" for text in ranges])
+    assert tables.rows(query, "") == tables.expected(query)
+    plan = tables.run(f"explain {query}", "")
+    assert re.findall(r"plus_days\(day@\d, (-?\d+)\)", plan) == ["-3", "30"]

@@ -99,6 +99,8 @@ fn as_decimal(integer: &Expr, schema: &DFSchema) -> Option<Expr> {
     let wide = |operand: &Expr| as_decimal(operand, schema);
     let exact = match integer {
         _ if !may_overflow(integer, schema) => integer.clone(),
+        // The analyzer casts each operand to the type of its sum.
+        Expr::Cast(own) if own.field.data_type().is_integer() => wide(&own.expr)?,
         Expr::ScalarFunction(call) if integer.get_type(schema).ok()?.is_integer() => {
             match (call.name(), call.args.as_slice()) {
                 ("plus", [left, right]) => wide(left)? + wide(right)?,

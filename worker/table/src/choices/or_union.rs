@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, JoinConstraint, JoinType, NullEquality, Result, ScalarValue};
 use datafusion::logical_expr::utils::{
     can_hash, conjunction, find_valid_equijoin_key_pair, split_binary, split_conjunction,
@@ -71,7 +71,13 @@ pub(crate) fn split_joins(plan: LogicalPlan, chooser: &Chooser) -> Result<Logica
 }
 
 /// Gives the joins on `or` that were not split the same guards as the branches of those that were.
-pub(crate) fn guard_unsplit_joins(plan: LogicalPlan) -> Result<LogicalPlan> {
+///
+/// A nested loop would compute each part that reads one side for all of its rows, even within a
+/// `case`. `hide` makes one call of a condition, which prevents that.
+pub(crate) fn guard_unsplit_joins(
+    plan: LogicalPlan,
+    hide: &dyn Fn(Expr, &DFSchema) -> Result<Expr>,
+) -> Result<LogicalPlan> {
     let guarded = plan.rewrite_up_with_subqueries(|mut plan| {
         if let LogicalPlan::Join(join) = &mut plan
             && let Some(filter) = join.filter.as_ref().filter(|filter| !filter.is_volatile())
@@ -82,7 +88,10 @@ pub(crate) fn guard_unsplit_joins(plan: LogicalPlan) -> Result<LogicalPlan> {
                 .into_iter()
                 .partition(|part| is_or_with_equality(part) && may_fail(part, &schema));
             if !fallible.is_empty() {
-                let whole = short_circuited(filter, &schema)?;
+                let mut whole = short_circuited(filter, &schema)?;
+                if join.on.is_empty() && parses_or_divides(filter, &schema)? {
+                    whole = hide(whole, &schema)?;
+                }
                 join.filter = conjunction(others.into_iter().cloned().chain([whole]));
                 return Ok(Transformed::yes(plan));
             }
@@ -90,6 +99,22 @@ pub(crate) fn guard_unsplit_joins(plan: LogicalPlan) -> Result<LogicalPlan> {
         Ok(Transformed::no(plan))
     });
     Ok(guarded?.data)
+}
+
+/// Other parts that may fail, like calls, seldom do, and cost too much to compute for each pair.
+fn parses_or_divides(condition: &Expr, schema: &DFSchema) -> Result<bool> {
+    condition.exists(|part| {
+        Ok(match part {
+            Expr::Cast(cast) => {
+                cast.expr.get_type(schema)?.is_string() && !cast.field.data_type().is_string()
+            }
+            Expr::BinaryExpr(binary) => {
+                matches!(binary.op, Operator::Divide | Operator::Modulo)
+                    && binary.right.any_column_refs()
+            }
+            _ => false,
+        })
+    })
 }
 
 fn is_or_with_equality(condition: &Expr) -> bool {

@@ -36,10 +36,10 @@ use futures_util::FutureExt;
 
 use super::growth::{fences, filters, formulas, pins, repeats};
 use super::rules::{
-    correlated_in, distinct_keys, durations, extremes, grouping_sets, guards, inherited_order,
-    integers, join_keys, joins, lateral, logarithms, lookups, lost_orders, mixed_orders,
-    moving_frames, multisets, nan, nested_order, operands, random_keys, result_names, running,
-    sort_columns, times, zeros,
+    correlated_in, day_shifts, distinct_keys, durations, extremes, grouping_sets, guards,
+    inherited_order, integers, join_keys, joins, lateral, logarithms, lookups, lost_orders,
+    mixed_orders, moving_frames, multisets, nan, nested_order, operands, random_keys, result_names,
+    running, sort_columns, times, zeros,
 };
 use super::syntax::names::Spellings;
 use super::syntax::rewrite::volatile::VolatileTables;
@@ -300,7 +300,13 @@ pub(crate) async fn physical_plan(
 
     // Lets the conditions of a join on `or` guard each other. It follows the rules that take
     // conditions apart. `test_joins.py`
-    let optimized = or_union::guard_unsplit_joins(optimized)?;
+    let optimized = or_union::guard_unsplit_joins(optimized, &|condition, schema| {
+        filters::one_call(condition, schema, state)
+    })?;
+
+    // Makes `b.day <= a.day + 30` cheap for each pair. It follows the rules that estimate such a
+    // condition. `test_ranges.py`
+    let optimized = day_shifts::replace_in_joins(optimized)?;
 
     // Computes the keys of a join below it, so that all workers make the same plan. It follows the
     // optimizer, which finds those keys. `corrections.slt`

@@ -13,7 +13,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, Volatility, cast, create_udf};
 
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
-const NANOSECONDS_PER_DAY: i64 = 86_400_000_000_000;
+pub(crate) const NANOSECONDS_PER_DAY: i64 = 86_400_000_000_000;
 
 /// Calls are equal only if they share the function, and `group by` compares them.
 static TIMES: LazyLock<ScalarUDF> = LazyLock::new(|| {

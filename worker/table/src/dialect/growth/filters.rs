@@ -154,7 +154,11 @@ fn is_one_call(condition: &Expr) -> bool {
 }
 
 /// Plans a condition, and returns a call of it with its columns and subqueries.
-fn one_call(condition: Expr, schema: &DFSchema, state: &SessionState) -> Result<Expr> {
+pub(in crate::dialect) fn one_call(
+    condition: Expr,
+    schema: &DFSchema,
+    state: &SessionState,
+) -> Result<Expr> {
     let (mut arguments, mut types) = (Vec::new(), Vec::new());
     let body = condition.rewrite_up(|part| {
         if !matches!(part, Expr::Column(_) | Expr::ScalarSubquery(_)) {

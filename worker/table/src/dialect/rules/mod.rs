@@ -1,6 +1,7 @@
 //! Our rules for DataFusion's analyzer and optimizers. `passes.rs` has their order.
 
 pub(crate) mod correlated_in;
+pub(crate) mod day_shifts;
 pub(crate) mod distinct_keys;
 pub(crate) mod durations;
 pub(crate) mod extremes;
