@@ -106,11 +106,10 @@ def pack(
         "state": marshal.dumps(state),
         "generators": marshal.dumps({it: capture.states_in(it, state) for it in state}),
         "settings": marshal.dumps(dict(settings or {})),
-        **_libraries(),
         **{f"own/{name}": file.read_bytes() for name, file in own.items()},
     }
-    packed = io.BytesIO()
-    with zipfile.ZipFile(packed, "w") as archive:
+    packed = io.BytesIO(_libraries())
+    with zipfile.ZipFile(packed, "a") as archive:
         for name, content in files.items():
             archive.writestr(zipfile.ZipInfo(name, _TIME), content)
     return packed.getvalue()
@@ -203,8 +202,8 @@ def _texts(own: Mapping[str, Path]) -> dict[str, bytes]:
 
 
 @lru_cache(maxsize=1)
-def _libraries() -> dict[str, bytes]:
-    """Returns the compiled modules of this package and of cloudpickle."""
+def _libraries() -> bytes:
+    """Returns an archive with the compiled modules of this package and of cloudpickle."""
     names = [
         name
         for package in _LIBRARIES
@@ -213,7 +212,13 @@ def _libraries() -> dict[str, bytes]:
             *(module.name for module in iter_modules(package.__path__, f"{package.__name__}.")),
         )
     ]
-    return {_place(spec): _compiled(spec) for spec in map(_spec, names) if spec}
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as archive:
+        for spec in filter(None, map(_spec, names)):
+            # A script compresses them once, and sends them with each job.
+            entry = zipfile.ZipInfo(_place(spec), _TIME)
+            archive.writestr(entry, _compiled(spec), zipfile.ZIP_DEFLATED, compresslevel=1)
+    return packed.getvalue()
 
 
 def _own_modules(names: Iterable[str]) -> Iterator[tuple[str, Path]]:
