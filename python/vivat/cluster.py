@@ -70,7 +70,7 @@ class Cluster:
         self._flags = words_of(flags)
         self._command = Command(self._flags)
 
-        if requirements is not None and not isinstance(requirements, (str, os.PathLike)):
+        if requirements is not None and not isinstance(requirements, (str, os.PathLike, Mapping)):
             requirements = list(requirements)
         self.requirements = requirements
         # Each job reads the files again, perhaps after the script has changed its directory.

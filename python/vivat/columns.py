@@ -195,12 +195,25 @@ def _converted(
         else:
             array = pyarrow.array(values, type)
     except REFUSALS as error:
-        raise ValueError(f"column {name!r} cannot be stored ({error}): {ADVICE}") from None
+        raise _refusal(name, values, f"column {name!r} cannot be stored ({error})") from None
     stored = array.to_pylist()
     for given, found in zip(values, stored) if stored != values else ():
         if not _is_same(given, found):
-            raise ValueError(f"in {name!r}, {given!r:.80} would become {found!r:.80}: {ADVICE}")
+            raise _refusal(name, values, f"in {name!r}, {given!r:.80} would become {found!r:.80}")
     return array, stored
+
+
+def _refusal(name: str, values: Sequence[Any], cause: str) -> ValueError:
+    def is_match(value: Any) -> bool:
+        return isinstance(value, list) and len(value) == 2 and isinstance(value[0], dict)
+
+    if name != "value" or not all(map(is_match, values)):
+        return ValueError(f"{cause}: {ADVICE}")
+    # The merge comes first, because a long message loses its end.
+    return ValueError(
+        "if these are the pairs of a join, merge each into one row with "
+        f".map(lambda pair: {{**pair[1][0], **(pair[1][1] or {{}})}}); {cause}: {ADVICE}"
+    )
 
 
 def _with_bytes(value: Any) -> Any:

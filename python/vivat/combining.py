@@ -20,7 +20,7 @@ from vivat import joining, keywords, origins, shuffles, sinks
 from vivat.batches import Batching
 from vivat.code_traits import is_plain_key, only_selects
 from vivat.command import holding_failed_inputs, warn_of_failed_inputs
-from vivat.errors import JobFailed, usage
+from vivat.errors import FunctionFailed, JobFailed, usage
 from vivat.folders import Filling
 from vivat.keywords import OF_INPUT, OF_OUTPUT, may_share_job, without
 from vivat.plan import Operation, Plan, untagged
@@ -40,7 +40,7 @@ _LOOKUP_LINES_MAX = 1024
 _PLAIN_SINKS = (sinks.Everything, sinks.Number, sinks.First)
 _NOT_BY_INPUT = (
     "keep_going leaves out inputs, and records forget theirs in a shuffle, or in a cache() without "
-    "keep_going; catch the exception in the function"
+    "keep_going; write cache(keep_going=True), or catch the exception in the function"
 )
 
 
@@ -105,6 +105,8 @@ class Staging:
     # It is called after a job has left out all of its inputs, and may raise an error.
     guard: Callable[[Report], None] = lambda _: None
     reports: dict[str, Report] = field(default_factory=dict)
+    # Whether the user has asked for `keep_going`, which not every job can have.
+    wants_keep_going: bool = False
 
     def resolved(self, flow: Flow[Any], sink: sinks.Sink | None = None) -> Flow[Any]:
         """Returns a flow without sides that gives the same records, perhaps to a call's sink."""
@@ -155,8 +157,13 @@ class Staging:
             with holding_failed_inputs():
                 result = flow._run_job(sink, output)
         except JobFailed as error:
-            if "keep-going" in error.hint and not flow._options.get("keep_going"):
+            is_unexpected = self.wants_keep_going and isinstance(error, FunctionFailed)
+            if (is_unexpected or "keep-going" in error.hint) and not flow._options.get(
+                "keep_going"
+            ):
                 error.hint = _NOT_BY_INPUT
+                if isinstance(error, FunctionFailed):
+                    error._shows_hint = self.wants_keep_going
             raise
         if result.failures:
             self._name_origins(flow, result.failures)

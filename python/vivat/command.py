@@ -33,6 +33,7 @@ _MACOS_BOOT = ("/usr/sbin/sysctl", "-n", "kern.bootsessionuuid")
 _INPUTS_FAILED = 8
 _NAMED_MAX = 10
 _holds_failed_inputs = ContextVar("holds_failed_inputs", default=False)
+_writes_scratch = ContextVar("writes_scratch", default=False)
 # Keywords that are not flags.
 _KEYWORDS = ("columns", "divide", "models", "progress", "python", "requirements")
 
@@ -193,10 +194,21 @@ def warn_of_failed_inputs(failures: Sequence[Mapping[str, Any]], total: int) -> 
     warnings.warn("\n".join(lines), InputsFailed, stacklevel=user_depth())
 
 
+@contextmanager
+def writing_scratch() -> Iterator[None]:
+    """Surrounds jobs whose results are temporary, so that too few copies need no warning."""
+    token = _writes_scratch.set(True)
+    try:
+        yield
+    finally:
+        _writes_scratch.reset(token)
+
+
 def warn_of_remarks(job: Mapping[str, Any]) -> None:
     """Issues a warning for each remark of a job."""
     for remark in job.get("remarks", ()):
-        warnings.warn(Remark(remark["text"], remark["kind"]), stacklevel=user_depth())
+        if remark["kind"] != "short-blocks" or not _writes_scratch.get():
+            warnings.warn(Remark(remark["text"], remark["kind"]), stacklevel=user_depth())
 
 
 def user_depth() -> int:

@@ -33,12 +33,16 @@ class JobFailed(VivatError):
 class FunctionFailed(JobFailed):
     """A function of a job raised an exception. `traceback` is its traceback on the worker."""
 
+    # Most hints are for the command line, and the traceback says more.
+    _shows_hint = False
+
     def __init__(self, message: str, *, traceback: str, **rest: Any):
         super().__init__(message, **rest)
         self.traceback = traceback
 
     def __str__(self) -> str:
-        return f"{self.message}\n\n{self.traceback}"
+        hint = f"\nhint: {self.hint}" if self._shows_hint else ""
+        return f"{self.message}\n\n{self.traceback}{hint}"
 
 
 class UsageError(VivatError):

@@ -31,6 +31,15 @@ if TYPE_CHECKING:
 _OF_MRJOB = re.compile(
     r"steps|combiner_(init|final)|(mapper|combiner|reducer)_(raw|cmd|pre_filter)"
 )
+# What to write instead of methods that flows lack.
+_ADVICE = {
+    **dict.fromkeys(
+        ("join", "map_groups", "group", "reduce"), 'call key_by("column") or key_by(f) first'
+    ),
+    "persist": "write flow = flow.cache()",
+    "randomSplit": "call map(lambda x: (x, random.random())).cache(), and filter it for each part",
+    "sample": "call filter(lambda _: random.random() < 0.1).cache()",
+}
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -80,8 +89,7 @@ class Flow(Generic[T]):
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            needs_key = name in ("join", "map_groups", "group", "reduce")
-            advice = ': call key_by("column") or key_by(f) first' if needs_key else ""
+            advice = f": {_ADVICE[name]}" if name in _ADVICE else ""
             raise AttributeError(f"'Flow' object has no attribute {name!r}{advice}")
 
     def map(self, function: Callable[[T], U]) -> Flow[U]:

@@ -95,7 +95,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             # Each task is a process of its own, and so has locks of its own.
             return _LOCKS[type(thing)], ()
         if isinstance(thing, (Flow, KeyedFlow)):
-            raise TypeError("a flow cannot run in a function: collect it before")
+            raise _FlowInFunction("a flow cannot run in a function: collect it before")
         return super().reducer_override(thing)
 
     def note_imports(self, code: CodeType) -> None:
@@ -145,6 +145,10 @@ def _imported_by(code: CodeType) -> Iterator[str]:
             yield from _imported_by(inner)
 
 
+class _FlowInFunction(TypeError):
+    """A function refers to a flow."""
+
+
 class _NotSent(UsageError, TypeError):
     """A function refers to something that exists only in this process."""
 
@@ -158,11 +162,16 @@ def refusal(error: Exception, functions: list[FunctionType]) -> _NotSent:
                 code = function.__code__
                 place = f"{code.co_filename}, line {code.co_firstlineno}"
                 about = f"{function.__qualname__} ({place}) uses {name!r}, which"
+    hint = (
+        "open connections and the like in a separate function; with functools.cache it "
+        "runs once for each task"
+    )
+    if isinstance(error, _FlowInFunction):
+        hint = "write records = flow.collect() outside the function, or join the two flows"
     return _NotSent(
         f"{about} cannot be sent to workers: {error}",
         code="not-sent",
-        hint="open connections and the like in a separate function; with functools.cache it "
-        "runs once for each task",
+        hint=hint,
         exit=2,
     )
 

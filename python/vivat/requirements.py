@@ -18,14 +18,14 @@ import re
 import subprocess
 import sys
 import zipfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Union
 
 from vivat import installer, package_versions
-from vivat.errors import VivatError, usage
+from vivat.errors import NotFound, VivatError, usage
 from vivat.project_files import is_project
 from vivat.requirement_files import Reader, split_path
 from vivat.requirement_lines import Packages, parse
@@ -42,17 +42,38 @@ _INSTALL_SECONDS_MAX = 2 * 3600
 
 def read(requirements: Requirements, base: Path = Path()) -> Packages:
     """Reads a path, or a list of lines and paths."""
+    if isinstance(requirements, Mapping) and requirements:
+        meant = [_line_of(name, str(version or "")) for name, version in requirements.items()]
+        raise usage("requirements takes a list, not a mapping", f"write requirements={meant}")
     with _reading(base) as reader:
         if isinstance(requirements, str) and (line := parse(requirements)) and line.versions:
             reader.add_line(requirements, "requirements")
         elif isinstance(requirements, (str, os.PathLike)):
-            reader.add_path(os.fspath(requirements), "requirements")
+            _add_only_path(reader, os.fspath(requirements))
         else:
             lines = [
                 line if isinstance(line, str) else os.path.join(".", line) for line in requirements
             ]
             reader.add_text("\n".join(lines), "requirements")
     return reader.packages
+
+
+def _line_of(name: str, version: str) -> str:
+    if version[:1].isdigit():
+        return f"{name}=={version}"
+    return f"{name}{version}" if parse(f"{name} {version}") else name
+
+
+def _add_only_path(reader: Reader, text: str) -> None:
+    try:
+        reader.add_path(text, "requirements")
+    except NotFound as error:
+        # A file that this one includes has another origin.
+        if not error.message.startswith("requirements: "):
+            raise
+        hint = 'name packages in a list, like requirements=["pillow==11.0.0", "pandas"]'
+        message = f"{error.message}; it was taken for a file or folder"
+        raise NotFound(message, code=error.code, hint=hint, exit=error.exit) from None
 
 
 @contextmanager

@@ -40,7 +40,8 @@ def call(flow: Flow[Any], output: str | None = None) -> Iterator[Staging]:
     with cleaning_up(), listing.shared(is_next_round=reads_cache), ExitStack() as stack:
         _check(flow, output)
         with uses.counting(use for one in flows for use in one._uses):
-            yield Staging(Places(flow._cluster, stack), output, guard)
+            is_wanted = any(one._options.get("keep_going") for one in with_sides(flow))
+            yield Staging(Places(flow._cluster, stack), output, guard, wants_keep_going=is_wanted)
 
 
 def _check(flow: Flow[Any], output: str | None) -> None:

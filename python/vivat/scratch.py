@@ -21,7 +21,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from tempfile import mkdtemp
 from typing import TYPE_CHECKING, Any
 
-from vivat.command import binary
+from vivat.command import binary, writing_scratch
 from vivat.errors import NotFound, TimedOut, Unavailable, VivatError
 
 if TYPE_CHECKING:
@@ -55,7 +55,8 @@ class Scratch:
     def writing(self) -> Iterator[str]:
         """Yields the path for a job's output. If the job outlives the block, it gets cancelled."""
         try:
-            yield self.path
+            with writing_scratch():
+                yield self.path
         except (TimedOut, Unavailable):
             self._has_writer = self.is_dataset
             raise
