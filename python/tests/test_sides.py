@@ -133,7 +133,9 @@ def test_list_that_fails_whole_deletes_no_rows() -> None:
 
 
 @pytest.mark.slow
-def test_seeded_union_of_files_draws_what_release_0_5_drew() -> None:
+def test_seeded_union_of_files_draws_what_release_0_5_drew(monkeypatch: pytest.MonkeyPatch) -> None:
+    # The draws depend on the jobs that this process has submitted in other tests.
+    monkeypatch.setattr("vivat.randomness._numbers", set())
     side = vivat.files("in/a.txt", reducers=1)
     random.seed(1)
     drawn = side.union(side).map(lambda _: random.random()).collect()
