@@ -28,6 +28,7 @@ from statistics import median
 import goals
 import pagerank
 import peer
+
 import vivat
 from vivat.command import binary
 
