@@ -13,7 +13,7 @@ import sysconfig
 import traceback
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from itertools import takewhile
 from pathlib import Path
@@ -176,13 +176,17 @@ def cleaning_up() -> Iterator[None]:
 
 
 @contextmanager
-def holding_failed_inputs() -> Iterator[None]:
-    """Leaves the warning of failed inputs to the caller, who knows better names for them."""
-    token = _holds_failed_inputs.set(True)
+def _switched_on(flag: ContextVar[bool]) -> Iterator[None]:
+    token = flag.set(True)
     try:
         yield
     finally:
-        _holds_failed_inputs.reset(token)
+        flag.reset(token)
+
+
+def holding_failed_inputs() -> AbstractContextManager[None]:
+    """Leaves the warning of failed inputs to the caller, who knows better names for them."""
+    return _switched_on(_holds_failed_inputs)
 
 
 def warn_of_failed_inputs(failures: Sequence[Mapping[str, Any]], total: int) -> None:
@@ -194,14 +198,9 @@ def warn_of_failed_inputs(failures: Sequence[Mapping[str, Any]], total: int) -> 
     warnings.warn("\n".join(lines), InputsFailed, stacklevel=user_depth())
 
 
-@contextmanager
-def writing_scratch() -> Iterator[None]:
+def writing_scratch() -> AbstractContextManager[None]:
     """Surrounds jobs whose results are temporary, so that too few copies need no warning."""
-    token = _writes_scratch.set(True)
-    try:
-        yield
-    finally:
-        _writes_scratch.reset(token)
+    return _switched_on(_writes_scratch)
 
 
 def warn_of_remarks(job: Mapping[str, Any]) -> None:

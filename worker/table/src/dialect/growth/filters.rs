@@ -172,10 +172,8 @@ pub(in crate::dialect) fn one_call(
         Ok(Transformed::yes(input_column(arguments.len() - 1)))
     })?;
 
-    let (inputs, context) = (
-        input_schema(types.clone())?,
-        PhysicalPlanningContext::default(),
-    );
+    let inputs = input_schema(types.clone())?;
+    let context = PhysicalPlanningContext::default();
     let planned = create_physical_expr(&body.data, &inputs, state.execution_props(), &context)?;
     let evaluate = move |values: &[ColumnarValue]| {
         let names = inputs.fields().iter().map(|field| field.name());
