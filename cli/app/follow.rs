@@ -8,12 +8,11 @@ use tokio::task::JoinHandle;
 use vivat_client::{ClientError, JobChange, LeaderClient};
 use vivat_shared::ids::JobId;
 use vivat_shared::view::JobView;
-use vivat_view::details::Remark;
 use vivat_view::failure::Failure;
 use vivat_view::health::{STORE_LINE, tells_of_delay};
 use vivat_view::progress::Change;
 use vivat_view::quantity::TimeSpan;
-use vivat_view::{slow_joins, worker_names};
+use vivat_view::worker_names;
 
 use super::progress::Progress;
 use crate::app::App;
@@ -30,8 +29,10 @@ const DELAY_PAUSE_MIN: Duration = Duration::from_secs(5);
 const DELAY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of lines that are printed of one answer. `vivat job why` has all.
 const DELAY_LINES_MAX: usize = 3;
-/// The pause before each question about the slow joins of a query.
-const REMARK_PAUSE: Duration = Duration::from_secs(3);
+/// The pause before a question about the tasks' statuses grows by half each time: an installation
+/// comes first, and may be short.
+const STATUS_PAUSE_MIN: Duration = Duration::from_millis(400);
+const STATUS_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// How long a client waits for a leader once it knows that its job exists, in seconds. Masters
 /// restart within that time, and the job goes on meanwhile.
@@ -66,15 +67,14 @@ pub async fn follow(
     let mut changes = Changes::start(client.clone(), job);
     let mut delays =
         Poller::start(|wanted, sender| poll_delays(client.clone(), job, wanted, sender));
-    let mut remarks =
-        Poller::start(|wanted, sender| poll_remarks(client.clone(), job, wanted, sender));
+    let mut statuses =
+        Poller::start(|wanted, sender| poll_statuses(client.clone(), job, wanted, sender));
     let leadership = client.leadership();
     // Without a timeout, the deadline is in effect never reached.
     let limit = timeout.map_or(Duration::MAX, |span| span.0);
     let deadline = tokio::time::sleep(limit);
     tokio::pin!(deadline);
     let mut ticks = tokio::time::interval(TICK);
-    let mut installing = Box::pin(super::installing::first_status(client, job));
     loop {
         tokio::select! {
             biased;
@@ -85,7 +85,7 @@ pub async fn follow(
                 }
                 progress.change(&change);
                 delays.is_wanted.send_replace(progress.wants_delays());
-                remarks.is_wanted.send_replace(progress.wants_remarks());
+                statuses.is_wanted.send_replace(progress.wants_statuses());
                 if change.job.state.is_final() {
                     drop(progress);
                     app.note_remarks(&change.job);
@@ -95,8 +95,10 @@ pub async fn follow(
             () = interrupt.wait() => return Ok(Ended::Interrupted),
             () = &mut deadline => return Ok(Ended::TimedOut),
             Some(lines) = delays.queue.recv() => progress.delays(job, &lines),
-            Some(remark) = remarks.queue.recv() => progress.remark(app, remark),
-            text = &mut installing, if progress.wants_installation() => progress.installation(text),
+            Some(view) = statuses.queue.recv() => {
+                progress.statuses(app, &view);
+                statuses.is_wanted.send_replace(progress.wants_statuses());
+            }
             _ = ticks.tick() => {
                 let view = leadership.borrow().clone();
                 progress.tick(job, &view);
@@ -180,24 +182,23 @@ impl<T> Drop for Poller<T> {
     }
 }
 
-/// Asks for the remarks that cannot wait for the job's end. They need the statuses of its running
-/// tasks, which a watch lacks.
-async fn poll_remarks(
+/// Asks for the job with the statuses of its running tasks, which a watch lacks.
+async fn poll_statuses(
     client: LeaderClient,
     job: JobId,
     mut wanted: watch::Receiver<bool>,
-    sender: mpsc::Sender<Remark>,
+    sender: mpsc::Sender<Box<JobView>>,
 ) {
+    let mut pause = STATUS_PAUSE_MIN;
     while wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
-        tokio::time::sleep(REMARK_PAUSE).await;
+        tokio::time::sleep(pause).await;
+        pause = STATUS_PAUSE_MAX.min(pause + pause / 2);
         // An error is left to the watch of the job, which meets it too.
         let Ok(view) = client.get_job(job).await else {
             continue;
         };
-        for remark in slow_joins::remarks(&view) {
-            if sender.send(remark).await.is_err() {
-                return;
-            }
+        if sender.send(Box::new(view)).await.is_err() {
+            return;
         }
     }
 }

@@ -2,7 +2,6 @@
 
 pub mod confirm;
 pub mod follow;
-mod installing;
 pub mod logs;
 pub mod progress;
 pub mod screen;

@@ -19,7 +19,7 @@ use vivat_view::health::is_held_up;
 use vivat_view::progress::{Change, Position, WHOLE, pace, share};
 use vivat_view::quantity::counted;
 use vivat_view::reasons::replans;
-use vivat_view::{format, installation, stages};
+use vivat_view::{format, installation, slow_joins, stages};
 
 use crate::app::{App, logs};
 use crate::args::ProgressChoice;
@@ -147,15 +147,34 @@ impl Progress {
         }
     }
 
+    /// Returns true if the statuses of the job's running tasks may have something to show.
+    pub fn wants_statuses(&self) -> bool {
+        self.wants_installation() || self.wants_remarks()
+    }
+
+    /// Shows the installation and the slow joins that the statuses of running tasks report.
+    pub fn statuses(&mut self, app: &App, job: &JobView) {
+        if self.wants_installation()
+            && let Some(text) = installation::status(job)
+        {
+            self.installation(text.to_owned());
+        }
+        if self.wants_remarks() {
+            for remark in slow_joins::remarks(job) {
+                self.remark(app, remark);
+            }
+        }
+    }
+
     /// Returns true if a person watches a job that runs in stages, as queries do.
-    pub fn wants_remarks(&self) -> bool {
+    fn wants_remarks(&self) -> bool {
         let is_for_people = matches!(self.form, Form::Bar(..) | Form::Lines);
         let latest = self.latest.as_ref();
         is_for_people && latest.is_some_and(|change| stages::is_staged(&change.job))
     }
 
     /// Prints a remark on the running job.
-    pub fn remark(&self, app: &App, remark: Remark) {
+    fn remark(&self, app: &App, remark: Remark) {
         match &self.form {
             Form::Bar(bar, _) => bar.suspend(|| app.note_early(remark)),
             Form::Lines | Form::Json | Form::Nothing => app.note_early(remark),
@@ -163,14 +182,14 @@ impl Progress {
     }
 
     /// Returns true if the job may install packages, and that has not been shown yet.
-    pub fn wants_installation(&self) -> bool {
+    fn wants_installation(&self) -> bool {
         let latest = self.latest.as_ref();
         !self.has_told_installation
             && latest.is_some_and(|change| installation::is_possible(&change.job))
     }
 
     /// Shows an installation as a line of the job's log, which the Python module prints, too.
-    pub fn installation(&mut self, text: String) {
+    fn installation(&mut self, text: String) {
         self.has_told_installation = true;
         let input = "vivat".to_owned();
         self.print_logs(&[echo::Line { input, text }]);
