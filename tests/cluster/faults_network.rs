@@ -124,10 +124,14 @@ fn cut_one_way(cluster: &Cluster, of: impl Fn(usize, usize) -> [(Link, Direction
     let fault = cluster.network().set_ways(&ways, Rule::Drop);
     let cut_at = Instant::now();
     fault.await_somewhere();
+    // A failure prints these lines. They tell failed elections from slow questions: each status
+    // waits half a second for the masters that are cut off.
+    eprintln!("leader {old} of term {term} loses {ways:?}");
     await_true("another leader in a later term", || {
         assert_one_leader(cluster);
         let seen = cluster.status_of(others(old)[0]);
         seen.is_some_and(|status| {
+            eprintln!("after {:?}: {}", cut_at.elapsed(), status.0);
             status.leader().is_some_and(|leader| leader != old) && status.term() > term
         })
     });

@@ -1,8 +1,8 @@
 //! The calling side of openraft's network, over gRPC.
 //!
-//! Every call has openraft's deadline and names its target, and each purpose has a connection of
-//! its own. Every failure is reported as `Unreachable`, after which openraft pauses before it tries
-//! again. Nothing here retries.
+//! Every call has a deadline and names its target, and each purpose has a connection of its own.
+//! Every failure is reported as `Unreachable`, after which openraft pauses before it tries again.
+//! Nothing here retries.
 //!
 //! A snapshot may take as long as its link needs. It times out only if the transfer stalls.
 
@@ -49,7 +49,7 @@ pub struct Network {
     cluster_id: ClusterId,
     peers: Arc<Peers>,
     following: Arc<Following>,
-    /// A follower that owes an answer on a stream for this long is considered unreachable.
+    /// A peer that owes an answer for this long is considered unreachable.
     stall: Duration,
 }
 
@@ -159,11 +159,21 @@ impl Connection {
         answer
     }
 
+    /// Returns how long a peer may take to answer.
+    ///
+    /// For a vote, openraft suggests less than the shortest election timeout. But each vote needs a
+    /// new connection and several syncs of the voter's disk. If those took longer, every granted
+    /// vote would be thrown away, term after term. Waiting delays nothing: openraft starts the next
+    /// election on time, and counts a late vote only for the election that asked for it.
+    fn answer_deadline(&self, option: &RPCOption) -> Duration {
+        self.stall.max(option.soft_ttl())
+    }
+
     fn request<T>(&self, message: T, option: &RPCOption) -> Request<T> {
         let mut request = Request::new(message);
         self.target.write(request.metadata_mut());
         // This tells the server the timeout. The caller has a deadline of its own.
-        request.set_timeout(option.soft_ttl());
+        request.set_timeout(self.answer_deadline(option));
         request
     }
 }
@@ -202,9 +212,8 @@ impl RaftNetworkV2<C> for Connection {
         };
         let request = self.request(message, &option);
         let mut client = self.client()?;
-        let response = self
-            .answer(option.soft_ttl(), client.request_vote(request))
-            .await?;
+        let call = client.request_vote(request);
+        let response = self.answer(self.answer_deadline(&option), call).await?;
         decoded(&response.payload)
     }
 
@@ -218,9 +227,8 @@ impl RaftNetworkV2<C> for Connection {
         };
         let request = self.request(message, &option);
         let mut client = self.client()?;
-        let response = self
-            .answer(option.soft_ttl(), client.request_pre_vote(request))
-            .await?;
+        let call = client.request_pre_vote(request);
+        let response = self.answer(self.answer_deadline(&option), call).await?;
         decoded(&response.payload)
     }
 
@@ -263,9 +271,8 @@ impl RaftNetworkV2<C> for Connection {
         };
         let request = self.request(message, &option);
         let mut client = self.client()?;
-        let response = self
-            .answer(option.soft_ttl(), client.transfer_leader(request))
-            .await?;
+        let call = client.transfer_leader(request);
+        let response = self.answer(self.answer_deadline(&option), call).await?;
         decoded(&response.payload)
     }
 }
@@ -311,7 +318,7 @@ impl Connection {
             answers,
             sent,
             received: 0,
-            stall: self.stall.max(option.soft_ttl()),
+            stall: self.answer_deadline(&option),
             follower: (Arc::clone(&self.following), term, self.target.node_id),
         };
         Ok(stream::unfold(Some(state), next_answer).boxed())

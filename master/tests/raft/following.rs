@@ -228,6 +228,37 @@ async fn five_masters_of_which_three_are_connected_have_a_leader() {
         .await;
 }
 
+/// The slow links stand for all that delays a vote, such as a handshake or the voter's disk.
+#[tokio::test(flavor = "multi_thread")]
+async fn votes_that_take_the_shortest_election_timeout_elect_a_leader() {
+    let mut cluster = Cluster::new(3).with_links().await;
+    cluster.timing.election_max_ms = 1_000;
+    cluster.start_all().await;
+    let index = cluster.propose_many(1).await;
+    cluster.applied_everywhere(index).await;
+    let old = cluster.leader().await;
+
+    let late = Rule::Delay {
+        fixed: Duration::from_millis(cluster.timing.election_min_ms),
+        jitter: Duration::ZERO,
+        seed: 0,
+    };
+    for link in cluster.links.values() {
+        link.set(Direction::ToCaller, late);
+    }
+    cluster.kill(old).await;
+    cluster
+        .until("a winner of the election", || {
+            let mut seats = cluster.nodes.keys().copied();
+            seats.find(|seat| cluster.handle(*seat).leadership().borrow().is_leader)
+        })
+        .await;
+
+    cluster.set_links(&[(0, 1), (0, 2), (1, 2)], Rule::Pass);
+    let index = cluster.propose_many(1).await;
+    cluster.applied_everywhere(index).await;
+}
+
 /// A keep-alive waits behind the snapshot, which must not break the connection.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_arrives_over_a_link_that_it_fills_for_seconds() {
