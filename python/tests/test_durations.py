@@ -23,6 +23,11 @@ QUERIES = [
     f"select {parts('d::interval', 'coalesce(d, interval 50 hour)')} from spans",
     f""", w as materialized (select d / n x, n * interval 50 hour y from spans)
         select {parts("x", "y", "(select max(x) from w)")} from w""",
+    f""", w as (select d * 3 x, coalesce(d, interval 50 hour) y, d - interval 22 hour z from spans)
+        select {parts("x", "y", "z")} from w""",
+    """, v as (select n, d * 3 x from spans), w as (select n, x + x y from v order by n limit 3)
+        select hour(y), sum(day(y)) from range(9) r(n) left join w using (n)
+        where hour(y) > 24 or y is null group by all""",
     slow(f"select {parts('max(d) / 2', 'min(d / 2)')} from spans"),
     slow(f"select {parts('x')} from (select d / 2 x from spans group by rollup (d / 2))"),
     slow("select hour(y) from (select d, n * interval 50 hour y from spans) group by cube (d, y)"),

@@ -25,6 +25,7 @@ use super::average::WatchedAverage;
 use super::kinds::Difference;
 use super::suspects::Suspects;
 use super::values;
+use crate::functions::intervals::GUESSED_DAYS;
 use crate::functions::self_sorting::sorts_itself;
 use crate::functions::whole::WHOLE;
 use crate::inspect::date_part;
@@ -153,6 +154,7 @@ impl Watcher<'_> {
             {
                 self.watch(time, Difference::AllHours);
             }
+            (GUESSED_DAYS, [interval]) => self.watch(interval, Difference::GuessedDays),
             ("timezone", [zone, time])
                 if text(zone) != "utc"
                     && matches!(self.type_of(time), DataType::Timestamp(_, None)) =>

@@ -107,7 +107,8 @@ pub(super) fn is_met(difference: Difference, values: &ArrayRef) -> Result<bool> 
             .flatten()
             .any(|seconds| seconds.unsigned_abs() >= DAY_SECONDS),
         AppliedOffset => any_text(values, has_offset)?,
-        TimeAsText | ZoneClock => values.logical_null_count() < values.len(),
+        // No interval is safe from a wrong guess: 21 hours may be a day less 3 hours.
+        GuessedDays | TimeAsText | ZoneClock => values.logical_null_count() < values.len(),
         IntegerDivision | DecimalDivision | DecimalAverage | Caret | SimilarTo | LikeEscape
         | IntervalFraction | JsonOfRow | WrittenDuration | NullInJson => false,
     })

@@ -173,9 +173,26 @@ static WITH_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {
     )
 });
 
-/// Makes a day of each 24 hours of an interval or a duration.
-pub(crate) fn with_days(interval: Expr) -> Expr {
-    WITH_DAYS.call(vec![cast(interval, INTERVAL)])
+/// Makes a day of each 24 hours of a duration.
+pub(crate) fn with_days(duration: Expr) -> Expr {
+    WITH_DAYS.call(vec![cast(duration, INTERVAL)])
+}
+
+pub(crate) const GUESSED_DAYS: &str = "interval_guessed_days";
+
+static WITH_GUESSED_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {
+    create_udf(
+        GUESSED_DAYS,
+        vec![INTERVAL],
+        INTERVAL,
+        Volatility::Immutable,
+        Arc::new(carry_days),
+    )
+});
+
+/// Does the same for an interval that DuckDB may split in another way. The call gets a remark.
+pub(crate) fn with_guessed_days(interval: Expr) -> Expr {
+    WITH_GUESSED_DAYS.call(vec![cast(interval, INTERVAL)])
 }
 
 fn carry_days(operands: &[ColumnarValue]) -> Result<ColumnarValue> {

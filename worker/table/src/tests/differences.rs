@@ -48,6 +48,8 @@ clock: seen at time zone 'Asia/Tokyo' = seen from t
 offset: hour('2024-01-31 11:00:00+02'::timestamp)
 offset: n from t where seen > '2024-01-01 11:00:00+02'
 hours: hour(max(seen) - min(seen)) from t
+its length: hour(max((seen - timestamp '2024-01-01') * 3)) from t
+its length: day(x) from (select distinct (seen - timestamp '2024-01-01') * 3 x from t)
 strftime: seen::text from t
 epoch: max(seen) - min(seen) from t";
 
@@ -62,6 +64,7 @@ n from t order by gap desc nulls first
 (seen at time zone 'Asia/Tokyo') at time zone 'UTC', '2024-01-31 11:00:00+02'::timestamptz from t
 string_agg(word order by n desc), string_agg(word order by n), first(k order by n desc) from t
 arg_max(n, gap), hour(max(seen) - min(seen)) % 24 from t group by k order by k desc
+day(x), hour(x) from (select (seen - timestamp '2024-01-01') * 3 x from t)
 substr(word, k), list_sort([n]), regexp_extract(word, '[\pL\d_]+'), 'a' like '\_' escape '\' from t
 strftime(seen, '%c') || n::text, hour(seen), seen + interval '1.5 day' from t";
 

@@ -6,6 +6,7 @@
 //!
 //! Arrow makes only hours of a duration. The interval itself keeps them, because its order and its
 //! sum with a local time would change with days. So only `day` and `hour` see the days.
+//! Those of a column are guessed from its hours, unless `day_columns` finds its operands.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -14,7 +15,7 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan, MaterializedCtePlan};
 
 use super::operands::{Coercion, Scope};
-use crate::functions::intervals::with_days;
+use crate::functions::intervals::{with_days, with_guessed_days};
 use crate::lineage::{Origin, origin};
 use crate::trees::RewriteTree;
 
@@ -24,16 +25,16 @@ type Source = (LogicalPlan, usize);
 impl Coercion {
     /// Gives days to the durations within an interval.
     pub(super) fn give_days(&self, expr: Expr, scope: Scope<'_>) -> Result<Transformed<Expr>> {
-        let needs_days = match scope.data_type(&expr) {
-            DataType::Duration(_) => true,
+        let needs_guess = match scope.data_type(&expr) {
+            DataType::Duration(_) => return Ok(Transformed::yes(with_days(expr))),
             DataType::Interval(_) if is_taken_whole(&expr) => self.has_duration(&expr, scope)?,
             DataType::Interval(_) => {
                 return expr.rewrite_children(|operand| self.give_days(operand, scope));
             }
             _ => false,
         };
-        Ok(if needs_days {
-            Transformed::yes(with_days(expr))
+        Ok(if needs_guess {
+            Transformed::yes(with_guessed_days(expr))
         } else {
             Transformed::no(expr)
         })

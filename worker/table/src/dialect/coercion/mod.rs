@@ -10,6 +10,7 @@
 //! ```
 
 mod choices;
+mod day_columns;
 mod days;
 mod expressions;
 mod operands;
@@ -34,11 +35,12 @@ use crate::inspect::pinned;
 /// Rewrites a finished plan. It must come before DataFusion's analyzer.
 pub(crate) fn coerce(plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut pass = Coercion::default();
-    let coerced = pass.plan(plan.clone());
-    if !pass.has_unquoted {
-        return coerced;
+    let mut coerced = pass.plan(plan.clone());
+    if pass.has_unquoted {
+        pass = Coercion::with_texts(choices::giving_texts(&plan, &pass));
+        coerced = pass.plan(plan);
     }
-    Coercion::with_texts(choices::giving_texts(&plan, &pass)).plan(plan)
+    day_columns::replace_guesses(coerced?, &pass)
 }
 
 /// Rewrites the operands of an operator while the plan is built, if DataFusion would refuse them.

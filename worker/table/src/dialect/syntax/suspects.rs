@@ -89,11 +89,13 @@ fn possible(expr: &Expr) -> &'static [Difference] {
         Expr::Extract {
             field: DateTimeField::Hour | DateTimeField::Hours,
             ..
-        } => &[AllHours],
+        } => &[AllHours, GuessedDays],
+        Expr::Extract { .. } => &[GuessedDays],
         Expr::Function(call) => match name(call).as_str() {
             "avg" | "mean" => &[DecimalAverage],
             "concat" | "concat_ws" => &[TimeAsText],
-            "hour" | "date_part" | "datepart" => &[AllHours],
+            "hour" | "date_part" | "datepart" => &[AllHours, GuessedDays],
+            "day" | "dayofmonth" => &[GuessedDays],
             "list_sort" | "array_sort" => &[ListNullsFirst],
             _ => &[],
         },
