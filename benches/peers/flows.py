@@ -19,6 +19,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from importlib.util import find_spec
@@ -32,6 +33,9 @@ import peer
 import vivat
 from vivat.command import binary
 
+Seconds = dict[str, float]
+Side = Callable[[], Seconds]
+
 IS_TINY = os.environ.get("VIVAT_BENCH_TINY") == "1"
 RUNS = int(os.environ.get("VIVAT_BENCH_RUNS", "1" if IS_TINY else "3"))
 ROUNDS = 3 if IS_TINY else 10
@@ -44,9 +48,9 @@ MARK = "true"
 CLUSTERS = {"no cluster": None, "a cluster": [], "no shared files": ["unshare", "-m"]}
 
 
-def compare(sides, goal):
+def compare(sides: Sequence[Side], goal: float) -> None:
     """Runs the sides in turn. Each returns one or more times by their names."""
-    seconds = {}
+    seconds: dict[str, list[float]] = {}
     for _ in range(RUNS):
         for run in sides:
             for name, taken in run().items():
@@ -57,13 +61,13 @@ def compare(sides, goal):
         goals.at_most(f"vivat / {name}", ours / median(theirs), goal)
 
 
-def is_installed(name, found):
+def is_installed(name: str, found: object) -> bool:
     if not found:
         print(f"SKIPPED: {name} is not installed")
     return bool(found)
 
 
-def write_links(prefix=""):
+def write_links(prefix: str = "") -> None:
     """Writes ten links for each page. Pages with low numbers are the more popular targets."""
     dice, pages = random.Random(1), 30 if IS_TINY else 10_000
     with open("links.txt", "w") as file:
@@ -72,7 +76,7 @@ def write_links(prefix=""):
             print(f"{prefix}{source} {prefix}{target}", file=file)
 
 
-def time_ranks(compute):
+def time_ranks(compute: Callable[[str, int], pagerank.Ranks]) -> float:
     began = time.perf_counter()
     ranks = compute("links.txt", ROUNDS)
     seconds = time.perf_counter() - began
@@ -82,7 +86,7 @@ def time_ranks(compute):
     return seconds
 
 
-def measure_pagerank():
+def measure_pagerank() -> None:
     write_links()
     sides = [lambda: {"vivat": time_ranks(partial(pagerank.in_vivat, vivat.Cluster("embedded")))}]
     if is_installed("pyspark", find_spec("pyspark") and shutil.which("java")):
@@ -90,13 +94,13 @@ def measure_pagerank():
     compare(sides, 1)
 
 
-def time_spark():
+def time_spark() -> Seconds:
     """Gives each run a new session, as the other benchmarks do."""
     printed = subprocess.check_output([sys.executable, SCRIPT, "spark", "."], text=True)
     return dict(zip(SPARK_RUNS, map(float, printed.split()[-len(SPARK_RUNS) :])))
 
 
-def run_spark():
+def run_spark() -> None:
     with peer.spark_session() as session:
         context = session.sparkContext
         # Starting its Python workers is a part of its start.
@@ -106,17 +110,19 @@ def run_spark():
 
 
 @contextmanager
-def started(name):
+def started(name: str) -> Iterator[vivat.Cluster]:
     """Yields one of CLUSTERS."""
-    if CLUSTERS[name] is None:
+    before = CLUSTERS[name]
+    if before is None:
         yield vivat.Cluster("embedded")
         return
     folder = name.replace(" ", "-")
     flags = ["--masters=1", "--workers=2", "--slots=2", "--port=0", f"--dir={folder}"]
-    words = [*CLUSTERS[name], binary(), "dev", *flags]
+    words = [*before, binary(), "dev", *flags]
     with open(f"{folder}.log", "w") as log:
         process = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=log, text=True)
     try:
+        assert process.stdout is not None
         line = next(line for line in process.stdout if line.startswith("export "))
         variables = dict(re.findall(r"VIVAT_(\w+)=(\S+)", line))
         yield vivat.connect(variables["CLUSTER"], identity=variables.get("IDENTITY"))
@@ -125,7 +131,7 @@ def started(name):
         process.communicate(timeout=60)
 
 
-def run_traced(name):
+def run_traced(name: str) -> None:
     with started(name) as cluster:
         mark = partial(subprocess.check_call, MARK)
         time_ranks(partial(pagerank.in_vivat, cluster, after_round=mark, python=sys.executable))
@@ -137,18 +143,18 @@ def run_traced(name):
             time.sleep(0.2)
 
 
-def has_caches(cluster):
+def has_caches(cluster: vivat.Cluster) -> bool:
     return any(dataset["name"].startswith("cache-") for dataset in cluster.datasets())
 
 
-def kind_of(call):
+def kind_of(call: str) -> str:
     """Returns what kind of process a traced `execve` starts."""
     if '"exec-supervisor"' in call:
         return "helpers of the sandbox"
     return "interpreters" if '"job.zip"' in call else "command lines"
 
 
-def measure_processes():
+def measure_processes() -> None:
     if not is_installed("strace", shutil.which("strace")):
         return
     write_links("https://www.example.org/articles/page-")
@@ -167,20 +173,20 @@ def measure_processes():
         goals.at_most("interpreters and command lines after the first round", max(totals), 8)
 
 
-def run_script(name, *arguments):
+def run_script(name: str, *arguments: str) -> str:
     """Runs a script of this folder, which writes `out`. Returns what it has printed."""
     shutil.rmtree("out", ignore_errors=True)
     Path("out").unlink(missing_ok=True)
-    words = [sys.executable, SCRIPT.with_name(name), "out", *arguments]
+    words = [sys.executable, str(SCRIPT.with_name(name)), "out", *arguments]
     return subprocess.check_output(words, text=True)
 
 
-def measure_groups():
+def measure_groups() -> None:
     if not is_installed("pandas", find_spec("pandas")):
         return
     import shop_groups
 
-    def run(tool, work):
+    def run(tool: str, work: str) -> Seconds:
         began = time.perf_counter()
         printed = run_script("shop_groups.py", "sales.parquet", tool, work)
         seconds = {tool: time.perf_counter() - began}
@@ -196,7 +202,7 @@ def measure_groups():
             compare([partial(run, tool, work) for tool in ("vivat", "pandas")], 4)
 
 
-def measure_word_count():
+def measure_word_count() -> None:
     Path("words.txt").unlink(missing_ok=True)
     size = "64KiB" if IS_TINY else "64MiB"
     subprocess.check_call([binary(), "gen", "words", "--size", size, "--seed=1", "words.txt"])
@@ -204,7 +210,7 @@ def measure_word_count():
         counts = Counter(word for line in lines for word in line.split())
     expected = sorted(f"{word}\t{count}" for word, count in counts.items())
 
-    def run(tool):
+    def run(tool: str) -> Seconds:
         printed = run_script(f"{tool}_word_count_python.py", os.path.abspath("words.txt"))
         parts = list(Path().glob("out/part-*")) or [Path("out")]
         found = sorted(line for part in parts for line in part.read_text().splitlines())
@@ -215,11 +221,11 @@ def measure_word_count():
     compare([partial(run, tool) for tool in tools], 1)
 
 
-def main(name, directory, *arguments):
+def main(name: str, directory: str, *arguments: str) -> None:
     os.makedirs(directory, exist_ok=True)
     os.chdir(directory)
     os.sched_setaffinity(0, sorted(os.sched_getaffinity(0))[: peer.THREADS])
-    benchmarks = {
+    benchmarks: dict[str, Callable[..., None]] = {
         "pagerank": measure_pagerank,
         "processes": measure_processes,
         "spark": run_spark,

@@ -3,20 +3,33 @@
 Each function takes a file with a link on each line, and returns the ranks by page.
 """
 
+from __future__ import annotations
+
 from collections import defaultdict
+from collections.abc import Callable
 from operator import add, itemgetter
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from pyspark import RDD, SparkContext
+
+    from vivat import Cluster
+
+Ranks = dict[str, float]
+Rank = tuple[str, float]
+Links = tuple[str, list[str]]
 
 DAMPING = 0.85
 
 
-def in_loop(path, rounds):
+def in_loop(path: str, rounds: int) -> Ranks:
     links = defaultdict(set)
     with open(path) as lines:
         for source, target in map(str.split, lines):
             links[source].add(target)
     ranks = dict.fromkeys(links, 1.0)
     for _ in range(rounds):
-        sums = defaultdict(float)
+        sums: Ranks = defaultdict(float)
         for page in links.keys() & ranks.keys():
             for target in links[page]:
                 sums[target] += ranks[page] / len(links[page])
@@ -24,8 +37,14 @@ def in_loop(path, rounds):
     return ranks
 
 
-def in_vivat(cluster, path, rounds, after_round=lambda: None, **options):
-    def shares(joined):
+def in_vivat(
+    cluster: Cluster,
+    path: str,
+    rounds: int,
+    after_round: Callable[[], object] = lambda: None,
+    **options: Any,
+) -> Ranks:
+    def shares(joined: tuple[str, tuple[Links, Rank]]) -> list[Rank]:
         _, ((_, targets), (_, rank)) = joined
         return [(target, rank / len(targets)) for target in targets]
 
@@ -41,13 +60,14 @@ def in_vivat(cluster, path, rounds, after_round=lambda: None, **options):
     return dict(ranks.collect())
 
 
-def in_spark(context, path, rounds, partitions=None):
-    def shares(joined):
+def in_spark(context: SparkContext, path: str, rounds: int, partitions: int | None = None) -> Ranks:
+    def shares(joined: tuple[str, tuple[list[str], float]]) -> list[Rank]:
         _, (targets, rank) = joined
         return [(target, rank / len(targets)) for target in targets]
 
     # With a number, links and ranks keep the same partitions, and the join needs no shuffle.
-    groups = context.textFile(path).map(str.split).groupByKey(partitions)
+    pairs: RDD[Any] = context.textFile(path).map(str.split)
+    groups = pairs.groupByKey(partitions)
     links = groups.mapValues(lambda targets: list(set(targets))).cache()
     ranks = links.mapValues(lambda _: 1.0)
     for _ in range(rounds):
