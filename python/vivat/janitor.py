@@ -12,7 +12,6 @@ import shutil
 import subprocess
 import sys
 import time
-from contextlib import suppress
 from threading import Semaphore, Thread
 from typing import Any
 
@@ -22,6 +21,7 @@ _NOT_FOUND, _CONFLICT, _UNAVAILABLE = 3, 4, 5
 _RETRY_SECONDS = {_NOT_FOUND: 120, _CONFLICT: 24 * 3600, _UNAVAILABLE: 120}
 _PAUSE_SECONDS_MAX = 30
 _COMMAND_SECONDS_MAX = 120
+_QUEUE_SECONDS_MAX = 60
 _commands = Semaphore(4)
 
 
@@ -67,7 +67,10 @@ class _Leftover:
 
     def _run(self, *words: str) -> tuple[int, bytes]:
         directory = self._command["directory"]
-        with _commands, suppress(subprocess.TimeoutExpired):
+        # If the cluster is gone, each command is slow, and many datasets make a long queue.
+        if not _commands.acquire(timeout=_QUEUE_SECONDS_MAX):
+            return _UNAVAILABLE, b""
+        try:
             ended = subprocess.run(
                 [*self._command["words"], "--print=json", *words],
                 stdin=subprocess.DEVNULL,
@@ -77,7 +80,10 @@ class _Leftover:
                 timeout=_COMMAND_SECONDS_MAX,
             )
             return ended.returncode, ended.stdout
-        return _UNAVAILABLE, b""
+        except subprocess.TimeoutExpired:
+            return _UNAVAILABLE, b""
+        finally:
+            _commands.release()
 
 
 def _main() -> None:
