@@ -18,11 +18,6 @@ impl Draft {
         self.settings.overwrite || self.reuses() && !self.masters_know_reuse
     }
 
-    /// Takes back `--overwrite`, so that the job fails if its output exists.
-    pub fn forbid_overwrite(&mut self) {
-        self.settings.overwrite = false;
-    }
-
     /// Returns true if the job may replace a dataset. `--reuse` replaces only a job's result.
     pub fn may_replace(&self, dataset: &DatasetView) -> bool {
         self.settings.overwrite || self.reuses() && dataset.job.is_some()

@@ -34,8 +34,6 @@ use crate::draft::secrets::{NamedSecrets, SecretSource};
 use crate::draft::{Draft, local_output, paths};
 
 const PARQUET: &str = "parquet";
-const EXPLAIN_REPLACES_NOTHING: &str = "`explain` replaces no output, even with --overwrite: \
-    leave out --output to print the plan, or name a new place";
 
 /// Runs the command.
 pub async fn sql(app: &App, args: &SqlArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
@@ -99,15 +97,6 @@ fn read_file(path: &Path) -> Result<String, Failure> {
 fn several_statements() -> Failure {
     Failure::usage("a schedule runs one statement")
         .hint("give the next one a schedule of its own, with --after")
-}
-
-/// Replaces the advice to add `--overwrite`, which does not help `explain`.
-fn with_explain_hint(failure: Failure) -> Failure {
-    if matches!(failure.code, "output-exists" | "dataset-exists") {
-        failure.hint(EXPLAIN_REPLACES_NOTHING)
-    } else {
-        failure
-    }
 }
 
 fn is_printed_to_file() -> bool {
@@ -178,10 +167,6 @@ impl<'a> Session<'a> {
             .map(|statement| self.catalog.take(statement, text));
         for action in actions.collect::<Result<Vec<_>, _>>().map_err(refused)? {
             match action {
-                Action::Run(query) if query.explains && !table_flags::writes_table(self.args) => {
-                    let answered = self.answer(query, self.args).await;
-                    answered.map_err(with_explain_hint)?;
-                }
                 Action::Run(query) => self.answer(query, self.args).await?,
                 Action::Copy(query, target) => {
                     self.answer(query, &with_target(self.args, target)?).await?
@@ -342,14 +327,6 @@ impl<'a> Session<'a> {
             SecretSource::new(self.app),
         )?;
         draft.piped.extend(nothing);
-        // Whoever puts `explain` before a query does not mean to replace its result by the plan.
-        if query.explains && !table_flags::writes_table(args) && draft.overwrites() {
-            draft.forbid_overwrite();
-            if args.detach {
-                // Nobody will correct the hint of this job's failure.
-                self.app.note(EXPLAIN_REPLACES_NOTHING);
-            }
-        }
         let inputs = tables::requested_inputs(args, &query.names, &draft.inputs)?;
         draft.request.set_inputs(&inputs);
         draft.request.set_output_format(args.output_format);
