@@ -15,14 +15,16 @@ from vivat.shuffles import Counting
 from vivat.sinks import Everything
 
 ODD = ["", "é", "a\tb", "a\nb", "é\n", "a\r", "\x01a", "\x7f", "\udc80", 1, None, b"a", ("a",)]
+ODD += ["a\0b", "é\0"]
 
 
 def test_each_record_is_either_printed_or_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_counts, "_TEXTS_AT_ONCE", 3)
+    monkeypatch.setattr(key_counts, "_SHARED_CHARACTERS_MAX", 5)
     records = random.Random(1).choices([*ODD, *"abc" * 10], k=3000)
     rest, counting = iter(records), Counting()
     lines = b"".join(line for _ in records for line in key_counts.handed_over(rest, counting))
-    printed = lines.decode().split("\n")[:-1]
+    printed = lines.decode().replace("\0", "\n").split("\n")[:-1]
     assert set(printed) == {"", "é", *"abc"}
     assert Counter(printed) + Counter(dict(counting.drain())) == Counter(records)
 

@@ -75,9 +75,10 @@ def pairs(lines: Iterable[bytes]) -> Iterator[tuple[bytes, bytes]]:
 
 def key_of(shown: bytes, value: bytes) -> Any:
     """Returns the key of a line."""
-    if shown.startswith(_MADE):
+    # This runs for each key, and a slice takes half the time of `startswith`.
+    if shown[:1] == _MADE:
         return unpacked(value)[0]
-    if value.startswith(_KEYED):
+    if value[:1] == _KEYED:
         return unpacked(value[1:])[0]
     return shown.decode()
 
@@ -85,10 +86,11 @@ def key_of(shown: bytes, value: bytes) -> Any:
 def value_of(shown: bytes, value: bytes) -> Any:
     """Returns the value of a line."""
     # A pickle begins with the byte 0x80, so its base64 begins with a letter.
-    if value[:1].isalpha():
+    first = value[:1]
+    if first.isalpha():
         found = unpacked(value)
-        return found[1] if shown.startswith(_MADE) else found
-    return unpacked(value[1:])[1] if value.startswith(_KEYED) else int(value)
+        return found[1] if shown[:1] == _MADE else found
+    return unpacked(value[1:])[1] if first == _KEYED else int(value)
 
 
 def packed(value: Any) -> bytes:

@@ -160,9 +160,9 @@ class JobFile:
         settings = self._task_settings(key, shared, is_near, parameters.get("network") == "true")
         installer = shared / "requirements.zip"
         settings.update(self._pack_packages(installer, is_near and python == sys.executable))
-        packed = pack(
-            self.plan, self.capture, settings, parameters["env.PYTHONHASHSEED"], self.withheld
-        )
+        hash_seed = parameters["env.PYTHONHASHSEED"]
+        is_for_cluster = workers is not None
+        packed = pack(self.plan, self.capture, settings, hash_seed, self.withheld, is_for_cluster)
         if self.withheld is not None:
             check_contents([*user_contents(packed), *self.data.values()], self.withheld)
         files = [shared / "job.zip"]

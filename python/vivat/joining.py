@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import chain
-from tempfile import SpooledTemporaryFile
 from typing import Any, Callable
 
 from vivat import carried, codec, key_types
@@ -123,8 +122,11 @@ class Joining(Grouping):
         return super().drain()
 
     def merged(self, key: Any, values: Iterator[list[Any]]) -> Iterator[Any]:
+        # The tasks of a lookup start faster without this module.
+        import tempfile
+
         latest: list[Any] = []
-        with SpooledTemporaryFile(_HELD_BYTES_MAX) as spill:
+        with tempfile.SpooledTemporaryFile(_HELD_BYTES_MAX) as spill:
             for batch in counted(values):
                 if rights := [record for is_left, record in batch if not is_left]:
                     if latest:

@@ -1,7 +1,8 @@
 """Leaves the counting of many different texts to the worker, which is faster than a large dict.
 
 A job asks for that with `WANTED`. A worker that can do it sets `_OFFERED`, and then counts the
-lines without a tab. Older workers do not, so their tasks count everything themselves.
+keys on lines without a tab. NUL separates the keys of a line. Older workers do not count, so their
+tasks count everything themselves.
 """
 
 from __future__ import annotations
@@ -19,6 +20,8 @@ _OFFERED = "VIVAT_COUNTS_KEYS"
 # A dict with fewer keys stays in the processor's cache, and is as fast as the worker.
 _KEYS_MIN = 4096
 _TEXTS_AT_ONCE = 1000
+# Lines have a limit, so longer texts do not share one.
+_SHARED_CHARACTERS_MAX = 1 << 20
 _PRINTABLE_ASCII = bytes(range(0x20, 0x7F))
 
 
@@ -49,7 +52,9 @@ def handed_over(records: Iterator[Any], counting: Shuffle) -> Iterator[bytes]:
 
 def _lines(texts: list[str]) -> bytes | None:
     """Returns the lines, or `None` if `codec.pair_line` would write one of the keys differently."""
-    text = "\n".join(texts) + "\n"
+    text = "\0".join(texts) + "\n"
+    if len(text) > _SHARED_CHARACTERS_MAX:
+        text = "\n".join(texts) + "\n"
     if not text.isascii():
         return text.encode() if "".join(texts).isprintable() else None
     lines = text.encode()

@@ -8,12 +8,12 @@ numbers as in release 0.5.0.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from hashlib import blake2b
 from itertools import chain
 from typing import IO, Any
 
 from vivat import carried, codec
 from vivat.batches import lists
+from vivat.randomness import blake2b
 from vivat.shuffles import Group, Slice, chunks_of
 from vivat.sinks import Between
 

@@ -67,8 +67,12 @@ def pack(
     settings: Mapping[str, Any] | None = None,
     hash_seed: str = "0",
     withheld: Mapping[str, str] | None = None,
+    is_for_cluster: bool = True,
 ) -> bytes:
-    """Returns the file: a zip archive with a main program. `settings` are for that program."""
+    """Returns the file: a zip archive with a main program. `settings` are for that program.
+
+    Compression slows the start of each task, so only a file for a cluster is compressed.
+    """
     out, capture = io.BytesIO(), capture or Capture()
     pickler = Pickler(out, capture, withheld)
     try:
@@ -110,7 +114,7 @@ def pack(
         "settings": marshal.dumps(dict(settings or {})),
         **{f"own/{name}": file.read_bytes() for name, file in own.items()},
     }
-    packed = io.BytesIO(_libraries())
+    packed = io.BytesIO(_libraries(zipfile.ZIP_DEFLATED if is_for_cluster else zipfile.ZIP_STORED))
     with zipfile.ZipFile(packed, "a") as archive:
         for name, content in files.items():
             archive.writestr(zipfile.ZipInfo(name, _TIME), content)
@@ -203,8 +207,8 @@ def _texts(own: Mapping[str, Path]) -> dict[str, bytes]:
     }
 
 
-@lru_cache(maxsize=1)
-def _libraries() -> bytes:
+@lru_cache(maxsize=2)
+def _libraries(compression: int) -> bytes:
     """Returns an archive with the compiled modules of this package and of cloudpickle."""
     names = [
         name
@@ -217,9 +221,8 @@ def _libraries() -> bytes:
     packed = io.BytesIO()
     with zipfile.ZipFile(packed, "w") as archive:
         for spec in filter(None, map(_spec, names)):
-            # A script compresses them once, and sends them with each job.
             entry = zipfile.ZipInfo(_place(spec), _TIME)
-            archive.writestr(entry, _compiled(spec), zipfile.ZIP_DEFLATED, compresslevel=1)
+            archive.writestr(entry, _compiled(spec), compression, compresslevel=1)
     return packed.getvalue()
 
 
@@ -325,13 +328,16 @@ def _files(spec: ModuleSpec) -> Iterator[tuple[Path, str]]:
                     yield Path(directory, name), (place / name).as_posix()
 
 
-def _imported(text: bytes) -> Iterator[str]:
-    """Yields the names of the modules that a module imports, anywhere in its source."""
+@lru_cache(maxsize=256)
+def _imported(text: bytes) -> tuple[str, ...]:
+    """Returns the names of the modules that a module imports, anywhere in its source."""
+    names: list[str] = []
     for node in ast.walk(parsed(text)):
         if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
+            names.extend(alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
-            yield node.module
+            names.append(node.module)
+    return tuple(names)
 
 
 def _place(spec: ModuleSpec) -> str:

@@ -18,7 +18,6 @@ from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache, partial
-from hashlib import blake2b
 from importlib import import_module
 from itertools import count
 from operator import attrgetter
@@ -26,6 +25,12 @@ from types import BuiltinMethodType, FunctionType, MethodType
 from typing import Any
 
 from vivat import counters, imports
+
+try:
+    # `hashlib` gives the same function, but each task would load OpenSSL for it.
+    from _blake2 import blake2b as blake2b
+except ImportError:
+    from hashlib import blake2b as blake2b
 
 # The generators behind functions like `random.random`, by their modules.
 _GLOBAL = {"random": "_inst", "numpy.random": "mtrand._rand", "torch": "default_generator"}
