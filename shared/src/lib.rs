@@ -28,6 +28,7 @@ pub mod limits;
 pub mod logs;
 pub mod networks;
 pub mod notify;
+pub mod owner_limits;
 pub mod passed_over;
 pub mod permission;
 pub mod plan;

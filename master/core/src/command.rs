@@ -25,6 +25,7 @@ use vivat_shared::ids::{
 };
 use vivat_shared::job::{HostIdentity, JobSpec, SpecError};
 use vivat_shared::joining::{JoinRefusal, TokenId};
+use vivat_shared::owner_limits::LimitChange;
 use vivat_shared::run_time::RunReport;
 use vivat_shared::secrets::Announcement;
 use vivat_shared::size_code::SizeCode;
@@ -327,6 +328,8 @@ pub enum Command {
         /// The change.
         command: ScheduleCommand,
     },
+    /// Changes the limits of an owner, or the default. Since [`Level::V0_6`].
+    SetLimits(LimitChange),
 }
 
 /// Assigns a task to a worker.

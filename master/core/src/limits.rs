@@ -247,3 +247,6 @@ pub const QUEUED_RUNS_MAX: usize = 1_000;
 pub const SKIPPED_LISTED_MAX: usize = 20;
 /// The skipped times that a leader counts. The run after an outage waits for that.
 pub const SKIPPED_COUNTED_MAX: usize = 10_000;
+
+/// The most owners who have limits of their own.
+pub const LIMITED_OWNERS_MAX: usize = 10_000;

@@ -47,6 +47,7 @@ mod seal_dataset;
 mod seats;
 mod second_opinion;
 mod set_health;
+mod set_limits;
 mod share;
 mod skipped_records;
 mod store_jobs;
@@ -262,6 +263,7 @@ fn dispatch(context: &mut Context<'_>, command: &Command) -> Result<Reply, Rejec
             worker,
             with_blocks,
         } => remove_worker::apply(context, *worker, *with_blocks),
+        Command::SetLimits(change) => set_limits::apply(context, change),
         Command::Share(command) => share::apply(context, command),
         Command::DropKeptTasks { job } => {
             effects::drop_kept_tasks(context, *job);

@@ -30,8 +30,8 @@ use crate::state::secrets::AnnouncedSecrets;
 use crate::state::timeline::{Span, SpanEnd};
 use crate::state::times::RunTimes;
 use crate::state::{
-    HealthRecords, Job, KeptKeys, KeptStages, Lifetime, Opinions, Repeats, Reported, Reuse, Round,
-    Schedules, Stages, State, StoreWait,
+    HealthRecords, Job, KeptKeys, KeptStages, Lifetime, Opinions, OwnerLimits, Repeats, Reported,
+    Reuse, Round, Schedules, Stages, State, StoreWait,
 };
 
 pub(super) const VERSION: u32 = 10;
@@ -82,6 +82,7 @@ enum Added<'s> {
     UpgradedAt(u64),
     KeptKeys(Cow<'s, KeptKeys>),
     Schedules(Cow<'s, Schedules>),
+    OwnerLimits(Cow<'s, OwnerLimits>),
 }
 
 /// Appends version and body to `bytes`.
@@ -121,6 +122,9 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
     }
     if state.schedules != Schedules::default() {
         added.push(Added::Schedules(Cow::Borrowed(&state.schedules)));
+    }
+    if state.owner_limits != OwnerLimits::default() {
+        added.push(Added::OwnerLimits(Cow::Borrowed(&state.owner_limits)));
     }
     postcard::to_extend(&added, v9::encode_body(state, bytes))
         .expect("the state is integers, strings, sequences of known length and enums")
@@ -296,16 +300,12 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         Added::Reported(id, reported) => job(state, id)?.reported = reported.into_owned(),
         Added::TaskInputs(inputs) => state.timeline.inputs = inputs.into_owned(),
         Added::Samples(id, samples) => {
-            set_samples(
-                files_mut(job(state, id)?.active_mut()?.round_mut()),
-                &samples,
-            )?;
+            let round = job(state, id)?.active_mut()?.round_mut();
+            set_samples(files_mut(round), &samples)?;
         }
         Added::KeptSamples(id, samples) => {
-            set_samples(
-                files_mut(&mut job(state, id)?.reuse.kept.as_mut()?.round),
-                &samples,
-            )?;
+            let kept = job(state, id)?.reuse.kept.as_mut()?;
+            set_samples(files_mut(&mut kept.round), &samples)?;
         }
         Added::Clock(clock) => state.timeline.clock = clock.into_owned(),
         Added::Outages(outages) => state.timeline.outages = outages.into_owned(),
@@ -332,6 +332,7 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         Added::Secrets(list, workers) => set_secrets(state, &list, workers)?,
         Added::KeptKeys(keys) => state.kept_keys = keys.into_owned(),
         Added::Schedules(schedules) => state.schedules = schedules.into_owned(),
+        Added::OwnerLimits(limits) => state.owner_limits = limits.into_owned(),
         Added::UpgradedAt(at_ms) => state.upgraded_at_ms = at_ms,
         Added::CutOffRunner(id, worker) => {
             job(state, id)?.active_mut()?.cut_off_runner = Some(worker);

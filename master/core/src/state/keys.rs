@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use vivat_shared::identity::Name;
+use vivat_shared::ids::JobId;
 
 use super::State;
 use crate::level::Level;
@@ -44,6 +45,16 @@ pub(super) fn find<T: Copy>(
 }
 
 impl State {
+    /// Returns the job that this owner submitted with a key.
+    #[must_use]
+    pub fn job_of_key(&self, owner: Option<&Name>, key: &str) -> Option<JobId> {
+        let found = find(&self.keys, self.level, owner, key)?;
+        let is_its = self
+            .job(found)
+            .is_some_and(|job| job.owner.as_ref() == owner);
+        (is_its || self.level < Level::V0_2).then_some(found)
+    }
+
     /// Prefixes plain keys that contain the separator with their owner. This must happen when
     /// [`Level::V0_2`] begins.
     pub(crate) fn move_keys_to_owners(&mut self) {

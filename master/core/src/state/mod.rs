@@ -25,6 +25,7 @@ mod notice;
 mod opinions;
 pub(crate) mod outages;
 mod output;
+mod owner_limits;
 mod owners;
 mod repeats;
 mod reported;
@@ -50,7 +51,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::features::Feature;
-use vivat_shared::identity::Name;
 use vivat_shared::ids::{
     AttemptId, ClusterId, DatasetId, Epoch, JobId, Seat, TaskKind, WorkerEpoch, WorkerId,
 };
@@ -73,6 +73,7 @@ pub use member_keys::MemberKey;
 pub use notice::{Notice, NoticeStage};
 pub(crate) use opinions::{Claim, Opinion, Opinions, must_not_repeat, others_to_ask};
 pub use output::DatasetOutput;
+pub use owner_limits::OwnerLimits;
 pub(crate) use owners::turn_of;
 pub use owners::{Lane, Owners, Turn, Usage};
 pub use repeats::Repeats;
@@ -166,6 +167,8 @@ pub struct State {
     pub(crate) kept_keys: KeptKeys,
     #[serde(skip)]
     pub(crate) schedules: Schedules,
+    #[serde(skip)]
+    pub(crate) owner_limits: OwnerLimits,
     /// Workers of 0.1.0. An index that is derived when a snapshot is read.
     #[serde(skip)]
     pub(crate) older_workers: BTreeSet<WorkerId>,
@@ -308,6 +311,12 @@ impl State {
         &self.owners
     }
 
+    /// Returns the limits on owners' slots and stored bytes.
+    #[must_use]
+    pub fn owner_limits(&self) -> &OwnerLimits {
+        &self.owner_limits
+    }
+
     /// Returns the number of the newest job. The next job gets the number after it.
     #[must_use]
     pub fn last_job(&self) -> u64 {
@@ -336,16 +345,6 @@ impl State {
     #[must_use]
     pub fn is_registered(&self, worker: WorkerId) -> bool {
         self.worker(worker).is_some_and(Worker::is_registered)
-    }
-
-    /// Returns the job that this owner submitted with a key.
-    #[must_use]
-    pub fn job_of_key(&self, owner: Option<&Name>, key: &str) -> Option<JobId> {
-        let found = keys::find(&self.keys, self.level, owner, key)?;
-        let is_its = self
-            .job(found)
-            .is_some_and(|job| job.owner.as_ref() == owner);
-        (is_its || self.level < Level::V0_2).then_some(found)
     }
 
     /// Returns a worker's current epoch; `None` if it is lost or unknown.

@@ -300,6 +300,7 @@ fn outcome_of(command: &Command, of: AttemptId, by: WorkerEpoch) -> Option<&Outc
         | Command::AnnounceSecrets { .. }
         | Command::SubmitRequest { .. }
         | Command::Schedule { .. }
+        | Command::SetLimits(_)
         | Command::SetHealth { .. }
         | Command::ForgetJob { .. } => None,
     }

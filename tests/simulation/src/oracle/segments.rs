@@ -77,6 +77,7 @@ impl Oracle {
             | Command::AnnounceSecrets { .. }
             | Command::SubmitRequest { .. }
             | Command::Schedule { .. }
+            | Command::SetLimits(_)
             | Command::SetHealth { .. }
             | Command::ForgetJob { .. } => {}
         }
