@@ -12,6 +12,10 @@ use crate::details::{Detail, Rule, Scope};
 use crate::ids::{AttemptId, JobId, TaskKind, WorkerId};
 use crate::shown::shown;
 
+/// The hint for a dataset that exceeds its owner's limit on stored bytes.
+pub const DISK_LIMIT_HINT: &str = "nothing of it is kept; `vivat cluster limit` shows your use, \
+                                   and `vivat data ls` your datasets";
+
 /// Why an attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum FailureCause {
@@ -103,7 +107,7 @@ pub enum FailureCause {
     /// The worker's process died repeatedly while it ran the task.
     #[error("the worker process died while it ran this task")]
     WorkerCrashed,
-    /// The worker's disk is full.
+    /// The worker's disk is full, or a result exceeds its owner's limit on stored bytes.
     #[error("no space left for {}", shown(.what))]
     DiskFull {
         /// What the space was for: a spill, a segment or an output.
@@ -372,6 +376,7 @@ impl FailureCause {
             Self::WorkerCrashed => {
                 "the task crashes its worker: check for lack of memory or a fatal signal"
             }
+            Self::DiskFull { what } if compat::is_disk_limit(what) => DISK_LIMIT_HINT,
             Self::DiskFull { .. } => {
                 "free space on the disk that is named, or give the worker a larger one"
             }

@@ -1,4 +1,4 @@
-//! Parses sizes, and the times in the parameters of steps.
+//! Parses and shows sizes, and parses the times in the parameters of steps.
 
 /// The units of sizes, in ascending order.
 pub const SIZES: [(&str, u64); 6] = [
@@ -19,6 +19,22 @@ const TIMES: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3
 pub fn bytes(text: &str) -> Result<u64, String> {
     scaled(text, &SIZES)
         .ok_or_else(|| "it takes a number of bytes, like 65536, 512MiB or 2GiB".to_owned())
+}
+
+/// Shows a number of bytes with at most one decimal, like `1.5GiB`.
+#[must_use]
+pub fn describe_bytes(bytes: u64) -> String {
+    let (unit, factor) = SIZES
+        .into_iter()
+        .rev()
+        .find(|(_, factor)| bytes >= *factor)
+        .unwrap_or(SIZES[0]);
+    if bytes.is_multiple_of(factor) {
+        return format!("{}{unit}", bytes / factor);
+    }
+    #[expect(clippy::cast_precision_loss, reason = "one decimal is shown")]
+    let value = bytes as f64 / factor as f64;
+    format!("{value:.1}{unit}")
 }
 
 /// Parses a time. A number without a unit is in seconds. Returns milliseconds.

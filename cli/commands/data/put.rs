@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use vivat_client::data::{
-    BlockBytes, BlockSender, DatasetView, Opened, Sealed, SendProgress, Workers, encode_files,
-    files_fit_the_log,
+    BlockBytes, BlockSender, DatasetView, OpenOptions, Opened, Sealed, SendProgress, Workers,
+    encode_files, files_fit_the_log,
 };
 use vivat_client::{LeaderClient, Refusal};
 use vivat_master::Level;
@@ -81,7 +81,7 @@ pub async fn put_sources(
     let mut interrupt = Interrupt::new()?;
     let began = Instant::now();
     let (workers, opened) = tokio::select! {
-        opened = open(&client, &spec, args.overwrite, uploads) => opened?,
+        opened = open(&client, &spec, sources.known_bytes(), args.overwrite, uploads) => opened?,
         // If it was opened anyway, the leader abandons it after a while.
         () = interrupt.wait() => return Err(given_up(&spec.name)),
     };
@@ -117,6 +117,7 @@ pub async fn put_sources(
 async fn open(
     client: &LeaderClient,
     spec: &DatasetSpec,
+    bytes: u64,
     overwrite: bool,
     uploads: Option<&mut Uploads>,
 ) -> Result<(Workers, Opened), Failure> {
@@ -126,7 +127,12 @@ async fn open(
     let workers = Workers::of(client).await?;
     // All tries have the same key, so a try whose answer was lost opens no second dataset.
     let key = format!("put-{:032x}", rand::random::<u128>());
-    let opened = client.open_dataset_with(&key, spec, overwrite).await?;
+    let opened = OpenOptions::default()
+        .overwrite(overwrite)
+        .bytes(bytes)
+        .upload(uploads.is_some())
+        .open(client, &key, spec)
+        .await?;
     if let Some(uploads) = uploads {
         uploads.add(client, &spec.name, opened).await?;
     }

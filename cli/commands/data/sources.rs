@@ -63,6 +63,11 @@ impl Sources {
         self.files.iter().map(|file| file.bytes).sum()
     }
 
+    /// Returns the size of all files but pipes.
+    pub fn known_bytes(&self) -> u64 {
+        self.files.iter().filter_map(|file| file.bytes).sum()
+    }
+
     /// Returns the requested format, or else the one that the file extensions imply.
     ///
     /// # Errors

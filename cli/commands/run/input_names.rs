@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use vivat_client::LeaderClient;
-use vivat_client::data::{BlockBytes, BlockSender, Sealed, Workers};
+use vivat_client::data::{BlockBytes, BlockSender, OpenOptions, Sealed, Workers};
 use vivat_shared::dataset::{
     BLOCK_BYTES_DEFAULT, DatasetFile, DatasetSpec, REPLICAS_DEFAULT, Shape,
 };
@@ -52,7 +52,11 @@ async fn put(
         replicas: REPLICAS_DEFAULT,
     };
     let workers = Workers::of(client).await?;
-    let opened = client.open_dataset(name, &spec).await?;
+    let opened = OpenOptions::default()
+        .bytes(list.len() as u64)
+        .upload(true)
+        .open(client, name, &spec)
+        .await?;
     uploads.add(client, name, opened).await?;
     if opened.is_sealed {
         return Ok(());

@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::task::JoinError;
 use vivat_shared::cause::{FailureCause, JobFailure};
+use vivat_shared::compat::is_disk_limit;
 use vivat_shared::details::{Details, StoreGivenUp, StoreOutage, WrongSetup};
 use vivat_shared::features::LACKS_TABLES;
 use vivat_shared::files::CLOSED_TO_JOBS;
@@ -242,6 +243,7 @@ pub fn cause_code(cause: &FailureCause) -> (&'static str, u8) {
         FailureCause::Program { .. } => ("program-failed", exit::FAILED),
         FailureCause::Panicked { .. } => ("program-panicked", exit::FAILED),
         FailureCause::WorkerCrashed => ("worker-crashed", exit::FAILED),
+        FailureCause::DiskFull { what } if is_disk_limit(what) => ("disk-limit", exit::NOT_ALLOWED),
         FailureCause::DiskFull { .. } => ("disk-full", exit::FAILED),
         FailureCause::Storage { .. } => ("storage", exit::FAILED),
         FailureCause::LostTooOften { .. } => ("lost-too-often", exit::FAILED),

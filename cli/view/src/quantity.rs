@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use serde::Serialize;
-use vivat_shared::quantity::{SIZES, bytes};
+use vivat_shared::quantity::{bytes, describe_bytes};
 
 /// A text that is not a valid quantity.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -35,17 +35,7 @@ impl FromStr for ByteSize {
 impl fmt::Display for ByteSize {
     /// At most four significant digits, for people.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (unit, factor) = SIZES
-            .into_iter()
-            .rev()
-            .find(|(_, factor)| self.0 >= *factor)
-            .unwrap_or(SIZES[0]);
-        if factor == 1 || self.0.is_multiple_of(factor) {
-            return write!(f, "{}{unit}", self.0 / factor);
-        }
-        #[expect(clippy::cast_precision_loss, reason = "one decimal is shown")]
-        let value = self.0 as f64 / factor as f64;
-        write!(f, "{value:.1}{unit}")
+        f.write_str(&describe_bytes(self.0))
     }
 }
 

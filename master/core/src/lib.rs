@@ -23,6 +23,7 @@ pub mod schedules;
 pub mod seats;
 pub mod snapshot;
 pub mod state;
+pub mod stored;
 pub mod temporary;
 pub mod view;
 

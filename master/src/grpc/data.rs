@@ -21,13 +21,13 @@ use vivat_proto::v1;
 use vivat_proto::v1::data_service_server::DataService;
 use vivat_shared::caller::Caller;
 use vivat_shared::identity::Role;
-use vivat_shared::ids::{DatasetId, JobId, WorkerId};
+use vivat_shared::ids::{BlockId, DatasetId, JobId, WorkerId};
 use vivat_shared::limits::{BLOCKS_LISTED_MAX, MESSAGE_BYTES_MAX, REPLICAS_MAX};
 use vivat_shared::logs::job_of_log_dataset;
 
 use super::jobs::unexpected;
 use super::tickets::pipeline;
-use super::{Services, opened, outputs};
+use super::{Services, disk_limit, opened, outputs};
 use crate::leader::data::{BlockReport, OPEN_IDLE, PlaceRequest};
 
 /// Maximum number of pipelines in one answer.
@@ -45,8 +45,13 @@ impl DataService for Services {
     ) -> Result<Response<v1::OpenDatasetResponse>, Status> {
         let (caller, request) = opened(request)?;
         let overwrite = request.overwrite;
+        let announced = disk_limit::Announced {
+            bytes: request.bytes,
+            is_upload: request.is_upload,
+        };
         let (key, spec) = open_from_wire(request)?;
         let leader = self.leader()?;
+        disk_limit::check_new(self, &caller, &key, &spec, announced).await?;
         let open = if overwrite {
             self.check_level(Level::V0_6)?;
             DataCommand::OpenReplacement { key, spec }
@@ -79,6 +84,11 @@ impl DataService for Services {
         let dataset = DatasetId(request.dataset);
         let leader = self.leader()?;
         self.check_writer(&caller, dataset)?;
+        let block = BlockId {
+            dataset,
+            index: request.block_index,
+        };
+        disk_limit::note_part(self, &caller, block, request.part_bytes).await?;
         let pipelines = leader.place(&PlaceRequest {
             dataset,
             count: PIPELINES_MAX.min(request.count.max(1) as usize),

@@ -9,6 +9,7 @@ mod call_guard;
 mod cluster;
 mod credit;
 mod data;
+mod disk_limit;
 mod enrolment;
 mod exchanges;
 mod jobs;

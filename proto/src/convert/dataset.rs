@@ -165,6 +165,8 @@ pub fn open_to_wire(key: String, spec: DatasetSpec) -> v1::OpenDatasetRequest {
         shape: v1::DatasetShape::from(spec.shape).into(),
         replicas: u32::from(spec.replicas),
         overwrite: false,
+        bytes: 0,
+        is_upload: false,
     }
 }
 

@@ -18,6 +18,20 @@ const WRONG_GUESS: &str = "guess: a record of CSV does not begin where a task ha
 const DISK_FULL: &str = "memory: a task spilled more than its worker's disk holds";
 /// The list of causes is released, so the masters' refusal of a run travels as that of a worker.
 const RUN_REFUSED_PREFIX: &str = "the run was refused: ";
+/// An owner's limit travels as the cause `DiskFull`, or as the refusal `NotAllowed`.
+const DISK_LIMIT: &str = " within the disk limit of ";
+
+/// Returns the text of the cause `DiskFull` for a dataset that exceeds its owner's limit.
+#[must_use]
+pub fn disk_limit_text(subject: &str, owner: &str, reason: &str) -> String {
+    format!("{subject}{DISK_LIMIT}{owner}: {reason}")
+}
+
+/// Returns true if a cause or a refusal has a text from [`disk_limit_text`].
+#[must_use]
+pub fn is_disk_limit(text: &str) -> bool {
+    text.contains(DISK_LIMIT)
+}
 
 /// Returns the detail of the cause `Refused` for a run of a schedule that the masters refuse.
 #[must_use]

@@ -370,7 +370,9 @@ fn store_log_block(
     let replicator = services.replicator(grant);
     let mut text = Bytes::from(text);
     let writing = async {
-        let mut block = replicator.begin(id, LOG_BYTES_MAX, LOG_BYTES_MAX).await?;
+        let mut block = replicator
+            .begin(id, 0, LOG_BYTES_MAX, LOG_BYTES_MAX)
+            .await?;
         while !text.is_empty() {
             let piece = text.split_to(text.len().min(STREAM_CHUNK_BYTES));
             block.output.write(piece).await.map_err(io::Error::other)?;

@@ -116,11 +116,12 @@ impl<'t> DatasetPart<'t> {
         let number = number_of(self.written.len())?;
         let order = &self.order;
         let block = output_block(order.output, order.partition, order.attempt, number);
+        let part_bytes = self.written.iter().map(|block| block.summary.bytes).sum();
         let bytes_max = self.block_bytes() + OVERSHOOT_BYTES + STREAM_CHUNK_BYTES as u64;
         order.wait(
             order
                 .replicator
-                .begin(block, FIRST_RESERVATION_BYTES, bytes_max),
+                .begin(block, part_bytes, FIRST_RESERVATION_BYTES, bytes_max),
         )?
     }
 

@@ -14,7 +14,7 @@ use vivat_client::{ClientError, LeaderClient};
 use vivat_proto::error::detail_of;
 use vivat_proto::v1;
 use vivat_shared::dataset::{Holder, LocatedBlock, REPLICAS_DEFAULT, ReplicatedBlock};
-use vivat_shared::ids::{BlockId, DatasetId, WorkerId};
+use vivat_shared::ids::{BlockId, WorkerId};
 
 use crate::blocks::{BlockOutput, Blocks, NextHops, WrittenBlock};
 use crate::held::LeaderWaits;
@@ -53,13 +53,15 @@ enum Placement {
 
 impl Replicator<'_> {
     /// Starts a block of at most `bytes_max`, on workers that have room for `room_bytes`.
+    /// `part_bytes` is the size of the earlier blocks of its part.
     pub(crate) async fn begin(
         self,
         block: BlockId,
+        part_bytes: u64,
         room_bytes: u64,
         bytes_max: u64,
     ) -> io::Result<OpenBlock> {
-        let hops = match self.place(block.dataset, room_bytes, &[]).await? {
+        let hops = match self.place(block, part_bytes, room_bytes, &[]).await? {
             Placement::Found { hops, .. } => hops,
             Placement::NoWorker | Placement::NoAnswer => NextHops::default(),
         };
@@ -76,9 +78,7 @@ impl Replicator<'_> {
         let mut block = stored(output.finish().await.map_err(io::Error::other)?);
         let summary = block.summary;
         while block.workers.len() < usize::from(REPLICAS_DEFAULT) {
-            let placement = self
-                .place(summary.id.dataset, summary.bytes, &chosen)
-                .await?;
+            let placement = self.place(summary.id, 0, summary.bytes, &chosen).await?;
             let (hops, read_ticket) = match placement {
                 Placement::Found { hops, read_ticket } => (hops, read_ticket),
                 Placement::NoWorker => break,
@@ -139,7 +139,8 @@ impl Replicator<'_> {
     /// Asks the leader for other workers than this one and those that were chosen before.
     async fn place(
         self,
-        dataset: DatasetId,
+        block: BlockId,
+        part_bytes: u64,
         bytes: u64,
         chosen: &[Holder],
     ) -> io::Result<Placement> {
@@ -148,7 +149,9 @@ impl Replicator<'_> {
             .map(|holder| holder.worker)
             .chain([self.worker]);
         let request = v1::PlaceBlocksRequest {
-            dataset: dataset.0,
+            dataset: block.dataset.0,
+            block_index: block.index,
+            part_bytes,
             count: 1,
             replicas: u32::from(REPLICAS_DEFAULT - 1),
             block_bytes: bytes,

@@ -3,7 +3,10 @@
 use vivat_client::data::DataError;
 use vivat_client::{ClientError, Refusal};
 use vivat_identity::IdentityError;
+use vivat_proto::v1::NotAllowed;
 use vivat_proto::v1::error_detail::Kind;
+use vivat_shared::cause::DISK_LIMIT_HINT;
+use vivat_shared::compat::is_disk_limit;
 use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::joining::JoinRefusal;
 use vivat_shared::shown::{shown, with_sources};
@@ -142,9 +145,7 @@ pub(super) fn refusal(kind: &Kind, message: String) -> Failure {
             exit::USAGE,
             format!("{}: {}", invalid.field, invalid.problem),
         ),
-        Kind::NotAllowed(not) => {
-            Failure::not_allowed(shown(&not.problem).to_string()).hint(who_may(&not.role))
-        }
+        Kind::NotAllowed(not) => not_allowed(not),
         Kind::NotAdmitted(not) => not_admitted(&not.reason, message),
         Kind::Limit(_) => Failure::new("limit-reached", exit::TEMPORARY, message),
         Kind::OutcomeUnknown(_) | Kind::NotLeader(_) => {
@@ -164,6 +165,14 @@ pub(super) fn refusal(kind: &Kind, message: String) -> Failure {
             Failure::failed(message)
         }
     }
+}
+
+fn not_allowed(refusal: &NotAllowed) -> Failure {
+    let message = shown(&refusal.problem).to_string();
+    if is_disk_limit(&message) {
+        return Failure::new("disk-limit", exit::NOT_ALLOWED, message).hint(DISK_LIMIT_HINT);
+    }
+    Failure::not_allowed(message).hint(who_may(&refusal.role))
 }
 
 /// Says who can help a caller that is refused. `role` is the role that the caller lacks, or empty

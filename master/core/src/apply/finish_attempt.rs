@@ -14,6 +14,7 @@ use vivat_shared::timeline::{AttemptEnd, KillReason};
 
 use super::Context;
 use super::append_blocks::known_holders;
+use super::disk_limit::enforce_after_part;
 use super::effects::{
     LogOf, Lost, accept, charge_loss, end_job, end_work, input_of, keep_log, known_reason,
     lose_segments, may_plan_maps_again, note_run, plan_again, plan_maps_again, release,
@@ -121,6 +122,7 @@ fn take(
             finish_reduce(context, attempt, worker, *output, blocks, counters, run);
             note_skipped(context, attempt, skipped);
             check_first_inputs(context, attempt);
+            enforce_after_part(context, attempt.job(), output.bytes);
             end_whole_work(context, attempt);
         }),
         Outcome::Closed {

@@ -17,6 +17,7 @@ mod cancel_job;
 mod change_replicas;
 mod change_value;
 mod describe_job;
+mod disk_limit;
 mod drain_worker;
 mod effects;
 mod expire_worker;
@@ -337,6 +338,9 @@ fn dispatch_data(context: &mut Context<'_>, command: &DataCommand) -> Result<Rep
             seal,
             jobs,
         } => store_jobs::apply(context, *dataset, seal, jobs),
+        DataCommand::EnforceDiskLimit { output, bytes } => {
+            disk_limit::apply(context, *output, *bytes)
+        }
         DataCommand::MarkUpload { dataset } => mark_temporary::upload(context, *dataset),
         DataCommand::MarkResult { job, is_temporary } => {
             mark_temporary::result(context, *job, *is_temporary)

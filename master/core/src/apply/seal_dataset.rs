@@ -13,6 +13,7 @@ use super::open_dataset::IfTaken;
 use super::{Context, check_dataset_change};
 use crate::command::{DatasetSeal, Event, Rejection, Reply};
 use crate::state::{Dataset, FileList, Sealed};
+use crate::stored;
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -58,6 +59,10 @@ pub(super) fn apply(
     }
     let known = open_dataset(state, dataset)?;
     check(known, seal)?;
+    // The blocks were checked, but against another owner's limit if a share has changed since.
+    if known.owner.is_some() {
+        stored::check_open(state, known, 0)?;
+    }
     if let Some(former) = if_taken.check(state, &context.caller, &known.spec.name)? {
         retire(context, former, dataset);
     }

@@ -21,6 +21,7 @@ use crate::level::Level;
 use crate::limits::{JOBS_ACTIVE_MAX, OWNER_JOBS_ACTIVE_MAX, OWNER_SPEC_BYTES_MAX, SPEC_BYTES_MAX};
 use crate::state::job::{hosts, writes_dataset};
 use crate::state::{Active, History, Job, Life, Logs, Reuse, State};
+use crate::stored;
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -180,8 +181,9 @@ pub(super) fn check_quota(
     Err(Rejection::Limit { limit })
 }
 
-/// Checks that the caller may replace the dataset that has the output's name, if there is one.
+/// Checks that the owner has room for an output, and the caller may replace what has its name.
 pub(super) fn check_output(state: &State, caller: &Caller, job: &Job) -> Result<(), Rejection> {
+    stored::check_start(state, job)?;
     let there = output_name(job).and_then(|name| state.directory.named(&name));
     let Some(there) = there else {
         return Ok(());

@@ -135,6 +135,14 @@ pub enum DataCommand {
         /// What the dataset must consist of.
         seal: DatasetSeal,
     },
+    /// Fails a job if its unfinished result exceeds its owner's limit on stored bytes. Needs
+    /// level 5, as limits do.
+    EnforceDiskLimit {
+        /// The output that the job writes.
+        output: DatasetId,
+        /// What its running and finished tasks have written, without copies.
+        bytes: u64,
+    },
 }
 
 /// What a sealed dataset must consist of.

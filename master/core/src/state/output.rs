@@ -29,6 +29,13 @@ impl DatasetOutput {
         u32::try_from(id.index >> 32).ok()
     }
 
+    /// Returns the size of its accepted parts.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        let blocks = self.parts.values().flatten();
+        blocks.map(|block| block.summary.bytes).sum()
+    }
+
     /// Adds a worker as holder of a block, if the block has this size and checksum.
     pub(crate) fn add_holder(&mut self, copy: BlockSummary, worker: WorkerId) {
         let part = Self::part_of(copy.id).and_then(|part| self.parts.get_mut(&part));

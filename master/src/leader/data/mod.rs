@@ -8,6 +8,7 @@
 mod copies;
 mod handovers;
 mod reports;
+mod running_parts;
 mod temporary;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +67,7 @@ struct Seen {
     touched: BTreeMap<DatasetId, Instant>,
     /// When the client of an upload without a job last called, or this leader first saw it.
     renewed: BTreeMap<DatasetId, Instant>,
+    running_parts: running_parts::RunningParts,
     copying: BTreeMap<BlockId, CopyOrder>,
     /// The draining workers whose segments are being copied.
     handing_over: BTreeSet<WorkerId>,
@@ -260,6 +262,19 @@ impl Leader {
                 .map(|workers| workers.into_iter().filter_map(hop).collect())
                 .collect()
         })
+    }
+
+    /// Notes the size of a running task's part, and fails its job beyond the owner's limit.
+    pub(crate) async fn note_part(&self, block: BlockId, bytes: u64) -> Result<(), LeaderError> {
+        let command = {
+            let mut seen = self.data.seen();
+            self.raft
+                .read(|state| seen.running_parts.note(state, block, bytes))
+        };
+        if let Some(command) = command {
+            self.propose_one(command.into()).await?;
+        }
+        Ok(())
     }
 
     /// Abandons open datasets that have been idle for too long.

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use serde::Serialize;
-use vivat_proto::convert::dataset::{open_to_wire, shape_from_wire};
+use vivat_proto::convert::dataset::shape_from_wire;
 use vivat_proto::convert::job::format_from_wire;
 use vivat_proto::convert::view::{owner_from_wire, shared_from_wire};
 use vivat_proto::error::required;
@@ -21,6 +21,7 @@ use vivat_shared::limits::BLOCKS_LISTED_MAX;
 use vivat_shared::logs::log_dataset;
 use vivat_shared::sharing::SharedWith;
 
+use super::open::OpenOptions;
 use crate::error::ClientError;
 use crate::json;
 use crate::leader::LeaderClient;
@@ -191,17 +192,10 @@ impl LeaderClient {
         spec: &DatasetSpec,
         overwrite: bool,
     ) -> Result<Opened, ClientError> {
-        let request = v1::OpenDatasetRequest {
-            overwrite,
-            ..open_to_wire(key.to_owned(), spec.clone())
-        };
-        let answer = self.ask(Data::open_dataset, request).await?;
-        Ok(Opened {
-            dataset: DatasetId(answer.dataset),
-            idle_ms: answer.idle_ms,
-            is_sealed: answer.sealed,
-            blocks: answer.blocks,
-        })
+        OpenOptions::default()
+            .overwrite(overwrite)
+            .open(self, key, spec)
+            .await
     }
 
     pub(crate) async fn place_blocks(&self, places: &Places<'_>) -> Result<Placed, ClientError> {
@@ -212,6 +206,7 @@ impl LeaderClient {
             block_bytes: places.block_bytes,
             avoid: places.avoid.iter().map(|worker| worker.0).collect(),
             near_host: places.near.0.clone(),
+            ..Default::default()
         };
         let answer = self.ask(Data::place_blocks, request).await?;
         let (mut copy_tickets, mut write_tickets) = (HashMap::new(), HashMap::new());

@@ -15,6 +15,7 @@ mod error;
 mod fetch;
 mod files;
 mod forgotten;
+mod open;
 mod place;
 mod read;
 mod running_log;
@@ -29,6 +30,7 @@ pub use error::{BlockProblem, DataError, HolderProblem};
 pub use fetch::BlockFetch;
 pub use files::{decode_files, encode_files, encode_result, files_fit_the_log};
 pub use forgotten::{Forgotten, HeldCopies, find_forgotten};
+pub use open::OpenOptions;
 pub use read::DatasetReader;
 pub use send::{BlockBytes, BlockSender, SendProgress, Sent};
 #[doc(hidden)]

@@ -17,7 +17,7 @@ use vivat_shared::task_settings::{self, KEEP_OTHERS, REUSE, writes_files};
 
 use super::rounds::resume_work;
 use super::{Lost, charge_loss, end_job};
-use crate::apply::Context;
+use crate::apply::{Context, disk_limit};
 use crate::command::Event;
 use crate::state::{BlockTable, Dataset, FileList, Job, JobEnd, Lifetime, Sealed, State, serves};
 
@@ -32,7 +32,8 @@ pub(in crate::apply) fn output_name(job: &Job) -> Option<String> {
 
 /// Ends a job whose output is a dataset, after its last partition was accepted.
 pub(in crate::apply) fn finish_output(context: &mut Context<'_>, id: JobId) {
-    let Some(job) = context.state.job(id) else {
+    disk_limit::enforce(context, id, 0);
+    let Some(job) = context.state.job(id).filter(|job| job.active().is_some()) else {
         return;
     };
     let Some(name) = output_name(job) else {
