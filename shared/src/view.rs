@@ -147,11 +147,13 @@ pub enum WaitReason {
     StoreAway,
     /// All its attempts have stalled, and no other worker has taken them over.
     Stalled,
+    /// The limit on the slots of the job's owner leaves no room for it.
+    OwnerLimit,
 }
 
 impl WaitReason {
     /// All reasons.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::NoWorkers,
         Self::NoWorkerSeesPaths,
         Self::AllDraining,
@@ -164,6 +166,7 @@ impl WaitReason {
         Self::NoSecrets,
         Self::StoreAway,
         Self::Stalled,
+        Self::OwnerLimit,
     ];
 
     /// Returns the reason with this word; `None` if only a later release knows it.
@@ -210,6 +213,10 @@ impl WaitReason {
             Self::RunningLimit => {
                 "the next task begins when one ends; --max-running sets the limit"
             }
+            Self::OwnerLimit => {
+                "all jobs of an owner share its slots; `vivat cluster limit` shows the limit, and \
+                 an admin can raise it"
+            }
             Self::OutsideHours => {
                 "`vivat node show WORKER` shows the hours of a worker; or start one that works now"
             }
@@ -229,6 +236,7 @@ impl WaitReason {
             Self::OutsideHours => "WAITING_FOR_WORKING_HOURS",
             Self::NoResources => "WAITING_FOR_RESOURCES",
             Self::RunningLimit => "WAITING_FOR_OWN_TASKS",
+            Self::OwnerLimit => "WAITING_FOR_OWNER_LIMIT",
             Self::NoSecrets => "WAITING_FOR_SECRETS",
             Self::StoreAway => "WAITING_FOR_STORE",
             Self::Stalled => "WAITING_FOR_STALLED_TASKS",

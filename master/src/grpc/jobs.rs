@@ -234,7 +234,7 @@ impl JobService for Services {
                 let queues = view::explain_queues(state, &caller, job, &running);
                 let reason = view::wait_reason(state, job, liveness)
                     .or(queues.is_behind_others.then_some(WaitReason::SlotsBusy))
-                    .or(view::is_at_limit(state, job).then_some(WaitReason::RunningLimit));
+                    .or_else(|| view::reached_limit(state, job));
                 Some(v1::ExplainJobResponse {
                     reason: reason.as_ref().map_or("", WaitReason::word).to_owned(),
                     lines: [queues.lines, view::explain(state, job, liveness)].concat(),

@@ -8,6 +8,7 @@ use super::Context;
 use crate::command::{Event, Grant, Rejection, Reply};
 use crate::level::Level;
 use crate::scheduler;
+use crate::state::running_limit::GrantBudget;
 use crate::state::{Job, State, TaskState, TaskTable, Worker};
 
 pub(super) fn apply(
@@ -132,7 +133,13 @@ fn verify(state: &State, grant: Grant) -> Result<(), Rejection> {
     };
     let idle = active.wants(task.kind) && active.table(task).is_some_and(takes);
     let fetchable = task.kind != TaskKind::Reduce || active.round().may_fetch();
-    let is_at_limit = state.level() >= Level::V0_5 && job.grants_left(task.kind) == 0;
+    let budget = GrantBudget::new(state);
+    let left = if grant.backup {
+        budget.backups_left(job, task.kind)
+    } else {
+        budget.tasks_left(job, task.kind)
+    };
+    let is_at_limit = state.level() >= Level::V0_5 && left == 0;
     if !idle || !fetchable || is_at_limit || !may_hold(state, job, task, holder) {
         return Err(Rejection::NotGrantable(task));
     }

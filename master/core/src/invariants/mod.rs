@@ -14,6 +14,7 @@ mod immutable;
 mod indexes;
 mod kept_stages;
 mod once;
+mod owner_slots;
 mod repeats;
 mod rounds;
 mod schedules;
@@ -61,6 +62,7 @@ pub fn check_step(before: &State, after: &State) -> Vec<Violation> {
         datasets::check_step,
         rounds::check_step,
         repeats::check_step,
+        owner_slots::check_step,
         schedules::check_step,
     ];
     properties

@@ -36,6 +36,7 @@ use super::permission::suits;
 use crate::command::Grant;
 use crate::level::Level;
 use crate::limits::{BACKUP_AGE_MIN_MS, BACKUP_MEDIANS, BACKUP_SLOTS_PERCENT};
+use crate::state::running_limit::GrantBudget;
 use crate::state::{Active, Job, Running, State, TaskTable, Worker};
 
 /// A task whose attempt would end late.
@@ -79,18 +80,15 @@ pub fn backups(state: &State, liveness: &LivenessView, age_ms: u64) -> Vec<Grant
     let mut candidates = candidates(state, &live, liveness, &stragglers);
     let may_share = state.level() >= Level::V0_2;
     let mut grants = Vec::new();
-    let mut grants_left = BTreeMap::new();
+    let mut budget = GrantBudget::new(state);
     for straggler in &stragglers {
         if room == 0 {
             break;
         }
-        let left = grants_left
-            .entry(straggler.job.id)
-            .or_insert_with(|| straggler.job.grants_left(straggler.task.kind));
-        if *left > 0
+        if budget.backups_left(straggler.job, straggler.task.kind) > 0
             && let Some(chosen) = choose(&mut candidates, straggler, may_share)
         {
-            *left -= 1;
+            budget.spend(straggler.job, straggler.task.kind);
             room -= 1;
             grants.push(Grant {
                 task: straggler.task,

@@ -9,12 +9,14 @@ use super::LivenessView;
 use super::candidates::{Candidates, by_policy};
 use super::capacity::{Capacities, TaskRequest};
 use super::input_availability::{InputAvailability, input_availability, retry_availability};
+use super::large_tasks::awaits_several_slots;
 use super::locality::{PassedOver, has_waited, holders};
 use super::permission::suits;
 use super::restoring::awaited_holder;
 use super::second_opinion::avoided;
 use super::turns::Turns;
 use crate::command::Grant;
+use crate::state::running_limit::{GrantBudget, owner_slots_max};
 use crate::state::{Active, Job, Lane, Phase, State, StoreGate, TaskTable};
 
 /// How many idle tasks a job's turn may skip because they must wait or have failed somewhere.
@@ -49,8 +51,7 @@ pub(super) struct GrantRun<'a> {
     candidates: BTreeMap<(JobId, TaskKind), Candidates>,
     progress: BTreeMap<JobId, Progress>,
     grants: Vec<Grant>,
-    /// How many tasks of each job and kind were placed.
-    placed: BTreeMap<(JobId, TaskKind), u32>,
+    budget: GrantBudget<'a>,
     /// Jobs whose control task was placed.
     controlled: BTreeSet<JobId>,
     age_ms: u64,
@@ -71,7 +72,7 @@ impl<'a> GrantRun<'a> {
             candidates: BTreeMap::new(),
             progress: BTreeMap::new(),
             grants: Vec::new(),
-            placed: BTreeMap::new(),
+            budget: GrantBudget::new(state),
             controlled: BTreeSet::new(),
             age_ms: age_ms.max(state.age_ms),
             limit,
@@ -168,6 +169,10 @@ impl<'a> GrantRun<'a> {
             Phase::Plan => self.place_control(job, active, task(TaskKind::Plan)),
             Phase::Close => self.place_control(job, active, task(TaskKind::Close)),
             Phase::Commit => self.place_control(job, active, task(TaskKind::Commit)),
+            Phase::Work if awaits_several_slots(self.state, &self.budget, job) => {
+                self.budget.reserve(job);
+                false
+            }
             Phase::Work => {
                 if self.is_below_limit(job, TaskKind::Map) && self.place_map(job, active) {
                     return true;
@@ -182,23 +187,19 @@ impl<'a> GrantRun<'a> {
     /// Places the one task that tries a store. A reduce that waits for maps would try nothing.
     fn place_try(&mut self, job: &'a Job, active: &'a Active) -> bool {
         if active.round().maps.all_completed() {
-            self.count_placed(job, TaskKind::Reduce) == 0
+            self.budget.chosen(job, TaskKind::Reduce) == 0
                 && self.is_below_limit(job, TaskKind::Reduce)
                 && self.place_reduce(job, active)
         } else {
-            self.count_placed(job, TaskKind::Map) == 0
+            self.budget.chosen(job, TaskKind::Map) == 0
                 && self.is_below_limit(job, TaskKind::Map)
                 && self.place_map(job, active)
         }
     }
 
-    fn count_placed(&self, job: &Job, kind: TaskKind) -> u32 {
-        self.placed.get(&(job.id, kind)).copied().unwrap_or(0)
-    }
-
-    /// Returns true if the job's own limit allows another task, after what this run has placed.
+    /// Returns true if the limits allow another task, after what this run has placed.
     fn is_below_limit(&self, job: &Job, kind: TaskKind) -> bool {
-        self.count_placed(job, kind) < job.grants_left(kind)
+        self.budget.tasks_left(job, kind) > 0
     }
 
     pub(super) fn place_control(&mut self, job: &'a Job, active: &'a Active, task: TaskId) -> bool {
@@ -320,7 +321,7 @@ impl<'a> GrantRun<'a> {
 
     /// Returns true if the round's reduces may be granted, after what this run has placed.
     fn may_fetch(&self, job: &Job, active: &Active) -> bool {
-        let placed = self.count_placed(job, TaskKind::Map);
+        let placed = self.budget.chosen(job, TaskKind::Map);
         active.round().may_fetch_after(placed)
     }
 
@@ -384,14 +385,14 @@ impl<'a> GrantRun<'a> {
         Progress {
             maps_share: share(&active.round().maps),
             reduces_share: share(&active.round().reduces),
-            maps_per_slot: per_slot(job, &active.round().maps, TaskKind::Map),
-            reduces_per_slot: per_slot(job, &active.round().reduces, TaskKind::Reduce),
+            maps_per_slot: per_slot(self.state, job, &active.round().maps, TaskKind::Map),
+            reduces_per_slot: per_slot(self.state, job, &active.round().reduces, TaskKind::Reduce),
             ..Progress::default()
         }
     }
 
     /// Places a task on the worker that suits it best.
-    fn place(&mut self, want: &TaskRequest<'_>) -> bool {
+    fn place(&mut self, want: &TaskRequest<'a>) -> bool {
         let candidates = self
             .candidates
             .entry((want.job.id, want.task.kind))
@@ -401,7 +402,7 @@ impl<'a> GrantRun<'a> {
     }
 
     /// Places a task on one of these workers, as the job's policy decides.
-    fn place_among(&mut self, want: &TaskRequest<'_>, workers: &[usize]) -> bool {
+    fn place_among(&mut self, want: &TaskRequest<'a>, workers: &[usize]) -> bool {
         let fits = |at: &usize| self.capacities.has_place(*at, want);
         let fitting: Vec<usize> = workers.iter().copied().filter(fits).collect();
         let chosen = by_policy(&self.capacities, want, &fitting);
@@ -409,15 +410,12 @@ impl<'a> GrantRun<'a> {
     }
 
     /// Grants a task to the worker that was chosen. Returns false if there is none.
-    fn grant(&mut self, want: &TaskRequest<'_>, chosen: Option<usize>) -> bool {
+    fn grant(&mut self, want: &TaskRequest<'a>, chosen: Option<usize>) -> bool {
         let Some(at) = chosen else {
             return false;
         };
         self.capacities.take_place(at, want);
-        *self
-            .placed
-            .entry((want.job.id, want.task.kind))
-            .or_insert(0) += 1;
+        self.budget.spend(want.job, want.task.kind);
         self.grants.push(Grant {
             task: want.task,
             worker: self.capacities.worker(at).current(),
@@ -449,9 +447,9 @@ fn want_map<'a>(job: &'a Job, active: &Active, index: u32, progress: &Progress) 
 ///
 /// Both estimates of the duration are too high, so the lower one is used. The table's times include
 /// queueing on the worker. The job's elapsed time has only run time, but includes earlier rounds.
-fn per_slot(job: &Job, table: &TaskTable, kind: TaskKind) -> u32 {
-    // An attempt in a queue would use up the job's limit, and do nothing.
-    if job.running_max().is_some() {
+fn per_slot(state: &State, job: &Job, table: &TaskTable, kind: TaskKind) -> u32 {
+    // An attempt in a queue would use up a limit, and do nothing.
+    if job.running_max().is_some() || owner_slots_max(state, job).is_some() {
         return 1;
     }
 

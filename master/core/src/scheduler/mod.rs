@@ -14,6 +14,7 @@ mod candidates;
 mod capacity;
 mod grant_run;
 mod input_availability;
+mod large_tasks;
 mod last_turns;
 mod locality;
 mod next_control;
@@ -39,6 +40,7 @@ use grant_run::GrantRun;
 pub(crate) use input_availability::{
     InputAvailability, input_availability, missing_holders, retry_availability,
 };
+pub(crate) use large_tasks::awaits_several_slots;
 pub use last_turns::LastTurns;
 pub(crate) use locality::holders;
 pub use next_control::{grant_ahead, next_control};

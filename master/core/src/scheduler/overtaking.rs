@@ -11,6 +11,7 @@ use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch};
 
 use super::permission::suits;
 use super::turns::{OwnerTurns, early_reduces, jobs_with_early_reduces};
+use crate::state::running_limit::GrantBudget;
 use crate::state::{Job, Lane, State, Turn, Worker};
 
 /// An owner's first job that is waiting for a slot.
@@ -87,14 +88,14 @@ fn claims<'s>(state: &'s State, early: &[&Job]) -> Vec<Claim<'s>> {
     }
     let first = |(owner, _)| {
         OwnerTurns::new(state, owner, Lane::Work, early)
-            .filter_map(|turn| Claim::new(state.job(turn.job)?, turn))
+            .filter_map(|turn| Claim::new(state, state.job(turn.job)?, turn))
             .find(|claim| claim.idle > 0)
     };
     state.owners.all().filter_map(first).collect()
 }
 
 impl<'a> Claim<'a> {
-    fn new(job: &'a Job, turn: Turn) -> Option<Self> {
+    fn new(state: &State, job: &'a Job, turn: Turn) -> Option<Self> {
         let round = job.active()?.round();
         let (kind, table) = if round.maps.counts().idle > 0 {
             (TaskKind::Map, &round.maps)
@@ -106,11 +107,12 @@ impl<'a> Claim<'a> {
             kind,
             index: 0,
         };
+        let allowed = GrantBudget::new(state).tasks_left(job, kind);
         Some(Self {
             job,
             turn,
             task,
-            idle: table.counts().idle.min(job.grants_left(kind)),
+            idle: table.counts().idle.min(allowed),
         })
     }
 

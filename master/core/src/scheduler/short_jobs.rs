@@ -16,6 +16,7 @@ use super::turns::Turns;
 use super::{LastTurns, suits};
 use crate::command::Grant;
 use crate::limits::{SHORT_ELAPSED_US_MAX, SHORT_INPUT_BYTES_MAX, SHORT_TASKS_MAX};
+use crate::state::running_limit::GrantBudget;
 use crate::state::{Active, Job, Lane, State, Worker};
 
 /// For how many tasks one run searches the workers.
@@ -100,16 +101,18 @@ pub fn fill_spare_slots(
 ) -> Vec<Grant> {
     let mut turns = Turns::new(state, Lane::Work, last_turns);
     let (mut grants, mut searches) = (Vec::<Grant>::new(), 0);
+    let mut budget = GrantBudget::new(state);
     while !free.is_empty() && searches < SEARCHES_MAX {
         let had_turn = turns.give(|id| {
             if grants.iter().all(|grant| grant.task.round.job != id)
                 && let Some(job) = state.job(id)
                 && short_job(job).is_some()
                 && let Some(task) = next_task(state, job, age_ms)
-                && job.grants_left(task.kind) > 0
+                && budget.tasks_left(job, task.kind) > 0
             {
                 searches += 1;
                 if let Some(place) = choose(state, &free, job, task) {
+                    budget.spend(job, task.kind);
                     grants.push(Grant {
                         task,
                         worker: free.swap_remove(place).worker,

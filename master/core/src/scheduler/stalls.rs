@@ -17,6 +17,7 @@ use super::permission::suits;
 use super::second_opinion::avoided;
 use crate::command::Grant;
 use crate::level::Level;
+use crate::state::running_limit::GrantBudget;
 use crate::state::{Job, State, Worker};
 
 /// A task that was moved this often is no longer abandoned for a stall. It may be slow everywhere.
@@ -50,6 +51,7 @@ pub fn rescues(state: &State, liveness: &LivenessView) -> Rescues {
             .filter(|(_, _, stillness)| stillness.waits_for.is_none())
             .map(|(_, worker, _)| worker.worker)
             .collect(),
+        budget: GrantBudget::new(state),
         rescues: Rescues::default(),
     };
 
@@ -75,6 +77,7 @@ struct RescueRun<'a> {
     liveness: &'a LivenessView,
     /// The workers that have a stalled attempt which waits for nothing.
     stalling: BTreeSet<WorkerId>,
+    budget: GrantBudget<'a>,
     rescues: Rescues,
 }
 
@@ -110,7 +113,7 @@ impl<'a> RescueRun<'a> {
         let job = self.state.job(attempt.job())?;
         let active = self.state.check_live(attempt, worker).ok()?;
         let table = active.table(task)?;
-        let may_back_up = may_back_up(job, task) && active.store_wait.is_none();
+        let may_back_up = may_back_up(&self.budget, job, task) && active.store_wait.is_none();
         match stillness.waits_for {
             None => {}
             // Other silent commands are compared with their siblings, as stragglers.
@@ -144,11 +147,14 @@ impl<'a> RescueRun<'a> {
             }
         } else if table.lone_holder(task.index).is_some() {
             let target = other.or_else(|| self.own_worker(job, task, worker.worker, stillness));
-            self.rescues.backups.extend(target.map(|target| Grant {
-                task,
-                worker: target.current(),
-                backup: true,
-            }));
+            if let Some(target) = target {
+                self.budget.spend(job, task.kind);
+                self.rescues.backups.push(Grant {
+                    task,
+                    worker: target.current(),
+                    backup: true,
+                });
+            }
         }
         Some(())
     }
@@ -207,10 +213,12 @@ impl<'a> RescueRun<'a> {
     }
 }
 
-fn may_back_up(job: &Job, task: TaskId) -> bool {
+fn may_back_up(budget: &GrantBudget<'_>, job: &Job, task: TaskId) -> bool {
     match task.kind {
         TaskKind::Plan | TaskKind::Close => true,
-        TaskKind::Map | TaskKind::Reduce => job.spec.speculation && job.grants_left(task.kind) > 0,
+        TaskKind::Map | TaskKind::Reduce => {
+            job.spec.speculation && budget.backups_left(job, task.kind) > 0
+        }
         TaskKind::Commit | TaskKind::Notify => false,
     }
 }

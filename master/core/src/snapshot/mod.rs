@@ -160,5 +160,8 @@ pub fn decode(bytes: &[u8]) -> Result<State, SnapshotError> {
         return Err(newer());
     }
     state.index_workers();
+    for job in state.jobs.values() {
+        state.owners.add_slots(job);
+    }
     Ok(state)
 }

@@ -32,7 +32,7 @@ mod reported;
 mod resume;
 mod reuse;
 mod round;
-mod running_limit;
+pub(crate) mod running_limit;
 mod schedules;
 pub(crate) mod secrets;
 mod shares;

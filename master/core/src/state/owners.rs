@@ -60,6 +60,9 @@ pub struct Usage {
     pub tasks: u64,
     /// Bytes of their specifications.
     pub spec_bytes: u64,
+    /// Slots of their granted maps and reduces. It is derived when a snapshot is read.
+    #[serde(skip)]
+    pub slots: u64,
 }
 
 impl Usage {
@@ -73,6 +76,7 @@ impl Usage {
             running: active.running,
             tasks: u64::from(round.maps.len()) + u64::from(round.reduces.len()),
             spec_bytes: u64::from(job.spec_bytes),
+            slots: job.slots_held(),
         }
     }
 
@@ -81,6 +85,7 @@ impl Usage {
         self.running = self.running + more.running - less.running;
         self.tasks = self.tasks + more.tasks - less.tasks;
         self.spec_bytes = self.spec_bytes + more.spec_bytes - less.spec_bytes;
+        self.slots = self.slots + more.slots - less.slots;
     }
 }
 
@@ -160,6 +165,13 @@ impl Owners {
         write(&mut part);
         if part != OwnerUsage::default() {
             self.0.insert(owner.clone(), part);
+        }
+    }
+
+    /// Adds the slots of a job that was read from a snapshot.
+    pub(crate) fn add_slots(&mut self, job: &Job) {
+        if let Some(part) = self.0.get_mut(&job.owner) {
+            part.usage.slots += job.slots_held();
         }
     }
 

@@ -165,6 +165,11 @@ impl TaskTable {
         }
     }
 
+    /// Returns how many tasks have a granted attempt.
+    pub(crate) fn running_tasks(&self) -> u32 {
+        u32::try_from(self.running.len()).unwrap_or(u32::MAX)
+    }
+
     /// Returns true if every task is completed.
     #[must_use]
     pub fn all_completed(&self) -> bool {

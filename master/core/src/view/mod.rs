@@ -5,6 +5,7 @@ mod attempts;
 mod faults;
 mod find;
 mod mark;
+mod owner_limits;
 mod schedules;
 mod statement;
 mod tasks_waiting;
@@ -27,12 +28,13 @@ use crate::state::{Active, Ended, Job, JobEnd, Life, Notice, Phase, Presence, St
 pub use attempts::{AttemptReader, Step, held_ms, running};
 pub use find::{JobsFound, TextSearch, with_failed_inputs};
 pub use mark::JobMark;
+pub use owner_limits::limits;
 pub use schedules::{ScheduleCounts, schedule, schedule_counts};
 pub use tasks_waiting::tasks_waiting;
 pub use timeline::{
     PartitionSizes, TimelineFacts, clock_time_ms, elections, facts, inputs, leaders, timeline,
 };
-pub use waiting::{explain, is_at_limit, wait_reason};
+pub use waiting::{explain, reached_limit, wait_reason};
 pub use worker_queues::{QueueExplanation, explain_queues, waiting_on_workers};
 
 /// Returns one job; `None` if it is unknown or forgotten.

@@ -9,12 +9,13 @@ use vivat_shared::settings::HOURS_LABEL;
 use vivat_shared::shown::shown;
 use vivat_shared::view::WaitReason;
 
-use super::faults;
+use super::{faults, owner_limits};
 use crate::limits::RETURN_WAIT_MS;
 use crate::scheduler::{
     InputAvailability, LivenessView, WorkerLiveness, avoided, awaited_holder, has_resources,
     holders, input_availability, missing_holders, permits_for_job, retry_availability,
 };
+use crate::state::running_limit::owner_slots_max;
 use crate::state::{Active, Job, Phase, State, Worker, turn_of};
 
 /// Maximum number of off-hours workers that an explanation names.
@@ -30,24 +31,22 @@ pub fn wait_reason(state: &State, job: JobId, liveness: &LivenessView) -> Option
     if faults::waits_for_store(state, active) {
         return Some(WaitReason::StoreAway);
     }
-    let Some(next) = next_task(active) else {
+    let Some(next) = next_task(state, job, active) else {
         return faults::has_stalled_task(job, active, liveness).then_some(WaitReason::Stalled);
     };
     let reason = reason_of(state, job, active, next, liveness)?;
-    let is_working =
-        active.running > 0 && matches!(reason, WaitReason::SlotsBusy | WaitReason::RunningLimit);
+    let is_passing = matches!(reason, WaitReason::SlotsBusy | WaitReason::RunningLimit)
+        || (reason == WaitReason::OwnerLimit && !owner_limits::never_fits(state, job));
+    let is_working = active.running > 0 && is_passing;
     (!is_working).then_some(reason)
 }
 
-/// Returns true if a job's own limit holds back its next task. Such a job runs as its user has
-/// asked, so [`wait_reason`] does not report it.
+/// Returns the limit that holds back a job's next task. [`wait_reason`] does not report it while
+/// other tasks of the job run.
 #[must_use]
-pub fn is_at_limit(state: &State, job: JobId) -> bool {
-    state.job(job).is_some_and(|job| {
-        job.active()
-            .and_then(next_task)
-            .is_some_and(|next| job.grants_left(next.kind) == 0)
-    })
+pub fn reached_limit(state: &State, job: JobId) -> Option<WaitReason> {
+    let job = state.job(job)?;
+    limit_on(state, job, next_task(state, job, job.active()?)?)
 }
 
 /// Returns one line for each constraint on the next attempt. Empty if the job is unknown.
@@ -62,7 +61,7 @@ pub fn explain(state: &State, job: JobId, liveness: &LivenessView) -> Vec<String
     let mut lines = faults::explain(state, job, active, liveness);
     if faults::waits_for_store(state, active) {
         lines.push(format!("reason: {}", WaitReason::StoreAway.word()));
-    } else if let Some(next) = next_task(active) {
+    } else if let Some(next) = next_task(state, job, active) {
         lines.extend(explain_next(state, job, active, next, liveness));
     } else {
         lines.push(format!(
@@ -124,6 +123,7 @@ fn explain_next(
     let whose = whose.map_or_else(String::new, |owner| format!(" of {owner}"));
     lines.push(format!("jobs{whose} that come before it: {before}"));
     lines.extend(running_limit(job, active));
+    lines.extend(owner_limits::explain(state, job, next));
     lines.extend(higher_priorities(state, job));
     lines.extend(away.then(|| return_wait(state, job, active, next)));
     let awaited = awaited(state, active, next, liveness);
@@ -166,11 +166,18 @@ fn reason_of(
     if is_away(state, job, next) {
         return Some(WaitReason::InputAway);
     }
+    let awaits = || awaited(state, active, next, liveness).map(|_| WaitReason::InputAway);
+    limit_on(state, job, next)
+        .or_else(|| unmet(state, job, active, next, liveness))
+        .or_else(awaits)
+}
+
+/// Returns the limit that holds back a task: that of its job, or that of the job's owner.
+fn limit_on(state: &State, job: &Job, next: TaskId) -> Option<WaitReason> {
     if job.grants_left(next.kind) == 0 {
         return Some(WaitReason::RunningLimit);
     }
-    let awaits = || awaited(state, active, next, liveness).map(|_| WaitReason::InputAway);
-    unmet(state, job, active, next, liveness).or_else(awaits)
+    owner_limits::holds_back(state, job, next).then_some(WaitReason::OwnerLimit)
 }
 
 /// Says which workers have the input of a map, if it is in blocks.
@@ -224,7 +231,7 @@ fn return_wait(state: &State, job: &Job, active: &Active, next: TaskId) -> Strin
 }
 
 /// Returns the task that the scheduler would place next.
-fn next_task(active: &Active) -> Option<TaskId> {
+fn next_task(state: &State, job: &Job, active: &Active) -> Option<TaskId> {
     let round = active.round();
     let (kind, index) = match active.phase {
         Phase::Plan => (TaskKind::Plan, round.planning.next_idle(0)?),
@@ -232,6 +239,10 @@ fn next_task(active: &Active) -> Option<TaskId> {
         Phase::Commit => (TaskKind::Commit, active.commit.next_idle(0)?),
         Phase::Work => match round.maps.next_idle(0) {
             Some(index) => (TaskKind::Map, index),
+            // Under an owner's limit, reduces start after the last map.
+            None if !round.maps.all_completed() && owner_slots_max(state, job).is_some() => {
+                return None;
+            }
             None if round.may_fetch() => (TaskKind::Reduce, round.reduces.next_idle(0)?),
             None => return None,
         },
