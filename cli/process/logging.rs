@@ -1,5 +1,5 @@
 //! Writes logs to standard error: for people on a terminal, compact elsewhere. `VIVAT_LOG` sets the
-//! filter.
+//! filter, and `VIVAT_LOG_FORMAT=json` makes each line a JSON object.
 
 use std::io::{self, IsTerminal};
 
@@ -9,6 +9,7 @@ use vivat_view::failure::Failure;
 use crate::args::Command;
 
 const VARIABLE: &str = "VIVAT_LOG";
+const FORMAT_VARIABLE: &str = "VIVAT_LOG_FORMAT";
 /// The filter for operators. It leaves out openraft's warnings: there is one for every try to reach
 /// a dead master, and our own log says that once. `vivat` matches all crates that begin with it.
 /// The Delta kernel logs an error for each new table. Its callers report the real errors.
@@ -18,19 +19,29 @@ const FOR_OPERATORS: &str = "warn,openraft=error,delta_kernel=off,vivat=info";
 ///
 /// # Errors
 ///
-/// Exit 2 if `VIVAT_LOG` is not a valid filter.
+/// Exit 2 if `VIVAT_LOG` is not a valid filter, or `VIVAT_LOG_FORMAT` is not a format.
 pub fn start(command: &Command, verbose: u8, painted: bool) -> Result<(), Failure> {
     let filter = match std::env::var(VARIABLE) {
         Ok(text) if !text.is_empty() => EnvFilter::try_new(&text)
             .map_err(|error| Failure::usage(format!("{VARIABLE} `{text}`: {error}")))?,
         _ => EnvFilter::new(usual(command, verbose)),
     };
+    let is_json = match std::env::var(FORMAT_VARIABLE).unwrap_or_default().as_str() {
+        "" | "text" => false,
+        "json" => true,
+        other => {
+            let problem = format!("{FORMAT_VARIABLE} `{other}`: use `text` or `json`");
+            return Err(Failure::usage(problem));
+        }
+    };
     let builder = fmt()
         .with_env_filter(filter)
         .with_writer(io::stderr)
         .with_ansi(painted);
     // A second subscriber would be a bug of ours, but no reason to fail a command.
-    let _already = if io::stderr().is_terminal() {
+    let _already = if is_json {
+        tracing::subscriber::set_global_default(builder.json().flatten_event(true).finish())
+    } else if io::stderr().is_terminal() {
         tracing::subscriber::set_global_default(builder.finish())
     } else {
         tracing::subscriber::set_global_default(builder.compact().finish())

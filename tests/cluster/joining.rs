@@ -156,7 +156,10 @@ fn tokens_that_are_wrong_expired_used_up_revoked_or_foreign_let_nobody_in() {
     }
     assert!(!members(&cluster).contains(&"worker/thief".to_owned()));
     let log = cluster.master(0).log();
-    assert!(log.contains("joining refused"), "{log}");
+    for verdict in cases.iter().filter_map(|(_, _, verdict)| *verdict) {
+        let refusal = format!(r#"name="worker/thief" reason="{verdict}""#);
+        assert!(log.contains(&refusal), "{log}");
+    }
     for (token, ..) in &cases {
         let (_, secret) = token.split_once("worker.").expect("it names its role");
         assert!(!log.contains(&secret[..40]), "a secret is in the log");

@@ -4,6 +4,7 @@
 //! needlessly, the output equals the oracle's byte for byte, and the cluster then runs
 //! another job.
 
+mod audit;
 mod authoring;
 mod backups;
 mod bad_input;

@@ -114,10 +114,11 @@ impl Child {
             .stderr(log)
             .process_group(0);
         // The user's `VIVAT_*` variables are meant for a real cluster. The children inherit only
-        // the log filter and the config file.
+        // the log's settings and the config file.
         for (name, _) in std::env::vars_os() {
             let name_text = name.to_string_lossy();
-            let meant = ["VIVAT_LOG", "VIVAT_CONFIG"].contains(&name_text.as_ref());
+            let meant =
+                ["VIVAT_LOG", "VIVAT_LOG_FORMAT", "VIVAT_CONFIG"].contains(&name_text.as_ref());
             if name_text.starts_with("VIVAT_") && !meant {
                 command.env_remove(&name);
             }

@@ -189,7 +189,6 @@ impl ClusterService for Services {
             .transfer_leader(to)
             .await
             .map_err(|error| status::of_transfer(&error, &self.raft))?;
-        tracing::info!(seat = %seat, "leadership handed over");
         let leader_seat = seat.0;
         Ok(Response::new(v1::TransferLeaderResponse { leader_seat }))
     }
@@ -212,11 +211,6 @@ impl ClusterService for Services {
         // If the worker drains, its blocks may need copies. If it stops draining, it can take
         // copies.
         leader.look_at_blocks();
-        tracing::info!(
-            worker_id = request.worker,
-            draining = request.draining,
-            "drain"
-        );
         Ok(Response::new(v1::DrainWorkerResponse {}))
     }
 
@@ -239,11 +233,6 @@ impl ClusterService for Services {
             },
         };
         self.change(&caller, command).await?;
-        tracing::info!(
-            worker_id = request.worker,
-            name = request.name,
-            "worker removed"
-        );
         Ok(Response::new(v1::RemoveWorkerResponse {}))
     }
 
@@ -277,7 +266,6 @@ impl ClusterService for Services {
             .cancel_replacement(&caller, seat)
             .await
             .map_err(|error| self.seat_status(error))?;
-        tracing::info!(seat = %seat, "replacement of a master cancelled");
         Ok(Response::new(v1::CancelReplacementResponse {}))
     }
 
@@ -312,7 +300,6 @@ impl ClusterService for Services {
         let leader = self.leader()?;
         let backed_up = leader.back_up().await;
         let (backup, permit) = backed_up.map_err(|error| self.status(error))?;
-        tracing::info!(index = backup.index, "the state is backed up");
         let parts = snapshot_parts(backup).map(move |part| {
             let _held_as_long_as_the_stream = &permit;
             Ok(v1::SaveSnapshotResponse { part: Some(part) })

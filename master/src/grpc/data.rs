@@ -158,7 +158,6 @@ impl DataService for Services {
             DataCommand::SealDataset { dataset, seal }
         };
         self.change(&caller, seal).await?;
-        tracing::info!(%dataset, "dataset sealed");
         let short = self
             .look(move |state| {
                 let known = state.directory().get(dataset);
@@ -341,7 +340,6 @@ impl DataService for Services {
         let until = DatasetId(request.until);
         self.change(&caller, DataCommand::RemoveForgotten { until })
             .await?;
-        tracing::info!(%until, "forgotten datasets removed");
         Ok(Response::new(v1::RemoveForgottenResponse {}))
     }
 

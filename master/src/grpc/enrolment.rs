@@ -1,7 +1,6 @@
 //! `EnrolmentService`: joining the cluster, renewing certificates, and managing tokens and members.
 //!
-//! Credentials are checked before anything is proposed to the log. Every join request is counted
-//! and logged, without its secret.
+//! Credentials are checked before anything is proposed to the log. Every join request is counted.
 
 use std::time::{Duration, SystemTime};
 
@@ -73,7 +72,7 @@ impl EnrolmentService for Services {
         let party = self.party().await?;
         let address = vivat_ground::address(request.extensions());
         if !self.exchanges.may_try(address) {
-            return Err(self.not_admitted(JoinRefusal::TooManyTries, None));
+            return Err(self.not_admitted(JoinRefusal::TooManyTries));
         }
         let authority = self.authority()?.fingerprint();
         let key = PasswordKey(party.verifier.0);
@@ -97,7 +96,7 @@ impl EnrolmentService for Services {
         })?;
         let proven = applicant.proven_bytes();
         if !common.is_proven(vivat_identity::party::Side::Joiner, &proven, &request.proof) {
-            return Err(self.not_admitted(JoinRefusal::WrongPassword, Some(&applicant.identity)));
+            return Err(self.not_admitted(JoinRefusal::WrongPassword));
         }
         let credentials = self.join(JoinProof::Password, &applicant).await?;
         let proof = common.prove(
@@ -139,7 +138,6 @@ impl EnrolmentService for Services {
             })
             .await?;
         if let Some(problem) = refused {
-            tracing::info!(%identity, problem, "certificate not renewed");
             return Err(self.status(Rejection::NotAllowed { problem }.into()));
         }
         let credentials = Some(self.issue(&applicant)?);
@@ -164,7 +162,6 @@ impl EnrolmentService for Services {
         };
         match self.change(&caller, command).await? {
             Reply::Token(token) => {
-                tracing::info!(%token, role = request.role, uses = request.uses, "token created");
                 let token = token.0;
                 Ok(Response::new(v1::CreateTokenResponse { token }))
             }
@@ -197,7 +194,6 @@ impl EnrolmentService for Services {
         let token = TokenId(request.token);
         let revoke = AdmissionCommand::RevokeToken { token };
         self.change(&caller, revoke).await?;
-        tracing::info!(%token, "token revoked");
         Ok(Response::new(v1::RevokeTokenResponse {}))
     }
 
@@ -208,10 +204,8 @@ impl EnrolmentService for Services {
         let (caller, request) = opened(request)?;
         self.authority()?;
         let party = request.party.map(party_from_wire).transpose()?;
-        let exists = party.is_some();
         let set = AdmissionCommand::SetParty { party };
         self.change(&caller, set).await?;
-        tracing::info!(exists, "party changed");
         Ok(Response::new(v1::SetPartyResponse {}))
     }
 
@@ -243,12 +237,8 @@ impl EnrolmentService for Services {
             let problem = "you cannot shut yourself out: ask another admin".to_owned();
             return Err(self.status(Rejection::NotAllowed { problem }.into()));
         }
-        let command = AdmissionCommand::ShutOut {
-            who: who.clone(),
-            shut_out,
-        };
+        let command = AdmissionCommand::ShutOut { who, shut_out };
         self.change(&caller, command).await?;
-        tracing::info!(member = %who, shut_out, "member revoked or allowed");
         Ok(Response::new(v1::ShutOutMemberResponse {}))
     }
 
@@ -289,13 +279,8 @@ impl EnrolmentService for Services {
             return Err(self.status(Rejection::NotAllowed { problem }.into()));
         }
         self.check_level(Level::V0_2)?;
-        let command = AdmissionCommand::RevokeKey {
-            who: who.clone(),
-            key,
-            revoked,
-        };
+        let command = AdmissionCommand::RevokeKey { who, key, revoked };
         self.change(&caller, command).await?;
-        tracing::info!(member = %who, %key, revoked, "key revoked or allowed");
         Ok(Response::new(v1::RevokeKeyResponse {}))
     }
 }
@@ -338,7 +323,7 @@ impl Services {
             .await?;
         party.ok_or_else(|| {
             // Released clients know no other reason, but people read the text.
-            let refusal = self.not_admitted(JoinRefusal::WrongPassword, None);
+            let refusal = self.not_admitted(JoinRefusal::WrongPassword);
             let text = "the cluster has no party: `vivat cluster party set` begins one";
             Status::with_details(refusal.code(), text, refusal.details().to_vec().into())
         })
@@ -354,7 +339,7 @@ impl Services {
         let leader = self.leader()?;
         let (identity, key) = (&applicant.identity, applicant.key);
         if would_own_jobs(identity) {
-            return Err(self.not_admitted(JoinRefusal::NameTaken, Some(identity)));
+            return Err(self.not_admitted(JoinRefusal::NameTaken));
         }
         let age_ms = leader.raft().age_ms(leader.term());
         // Check first, so that a refused applicant costs no log entry.
@@ -372,20 +357,16 @@ impl Services {
             },
             Err(refusal) => self
                 .replacement(refusal, shown, applicant)
-                .ok_or_else(|| self.not_admitted(refusal, Some(identity)))?,
+                .ok_or_else(|| self.not_admitted(refusal))?,
         };
         let joined = leader.propose_for_client(&Caller::Local, join.into()).await;
         joined.map_err(|error| match error {
-            LeaderError::Rejected(Rejection::NotAdmitted(refusal)) => {
-                self.not_admitted(refusal, Some(identity))
-            }
+            LeaderError::Rejected(Rejection::NotAdmitted(refusal)) => self.not_admitted(refusal),
             other => self.status(other),
         })?;
         let mut credentials = self.issue(applicant)?;
         credentials.other_keys = self.raft.read(|state| other_keys(state, identity, key));
         self.metrics.count_joining("joined");
-        let token = shown.token().map(tracing::field::display);
-        tracing::info!(%identity, token, "member joined");
         Ok(credentials)
     }
 
@@ -427,10 +408,8 @@ impl Services {
         })
     }
 
-    fn not_admitted(&self, refusal: JoinRefusal, identity: Option<&Identity>) -> Status {
+    fn not_admitted(&self, refusal: JoinRefusal) -> Status {
         self.metrics.count_joining(refusal.word());
-        let identity = identity.map(tracing::field::display);
-        tracing::warn!(identity, reason = refusal.word(), "joining refused");
         self.status(Rejection::NotAdmitted(refusal).into())
     }
 }

@@ -64,10 +64,6 @@ impl JobService for Services {
             .await
         {
             Ok(Reply::Job { job, created }) => {
-                if created {
-                    let owner = caller.owner().map(tracing::field::display);
-                    tracing::info!(job_id = %job, owner, "job accepted");
-                }
                 let job = job.0;
                 Ok(Response::new(v1::SubmitJobResponse { job, created }))
             }
@@ -218,7 +214,6 @@ impl JobService for Services {
             .propose_for_client(&caller, Command::CancelJob { job })
             .await
             .map_err(|error| self.status(error))?;
-        tracing::info!(job_id = %job, "job cancelled");
         Ok(Response::new(v1::CancelJobResponse {}))
     }
 
@@ -305,7 +300,6 @@ impl JobService for Services {
         let retry = Command::RetryJob { key, job };
         match self.leader()?.propose_for_client(&caller, retry).await {
             Ok(Reply::Retried { step }) => {
-                tracing::info!(job_id = %job, step, "job retried");
                 let step = u32::from(step);
                 Ok(Response::new(v1::RetryJobResponse { step }))
             }

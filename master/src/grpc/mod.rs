@@ -5,6 +5,7 @@
 //! request on and converts the answer.
 
 mod asked;
+mod audit;
 mod call_guard;
 mod cluster;
 mod credit;
@@ -50,6 +51,7 @@ use vivat_shared::ids::{ClusterId, Seat};
 use vivat_shared::limits::MESSAGE_BYTES_MAX;
 
 use self::asked::opened;
+use self::audit::AuditLayer;
 use self::call_guard::CallGuard;
 use self::key_uses::KeyUses;
 use crate::leader::{Gate, Leader, LeaderError};
@@ -207,6 +209,7 @@ pub(crate) async fn serve(
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .concurrency_limit_per_connection(REQUESTS_PER_CONNECTION_MAX)
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
+        .layer(AuditLayer::new(services.gate.clone()))
         .layer(Guard(move |path: &str, caller: Option<&Holder>| {
             call_guard.check(path, caller)
         }))

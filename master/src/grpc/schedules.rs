@@ -77,7 +77,6 @@ impl ScheduleService for Services {
         .await?;
         let name = spec.name.clone();
         propose(self, &caller, &name, ScheduleCommand::Put { spec, advance }).await?;
-        tracing::info!(schedule = name, "schedule put");
         let view = read(self, |state, now| {
             Ok(view::schedule(
                 state,
@@ -159,7 +158,6 @@ impl ScheduleService for Services {
             ScheduleCommand::Pause { reason },
         )
         .await?;
-        tracing::info!(schedule = request.name, "schedule paused");
         Ok(Response::new(v1::PauseScheduleResponse {}))
     }
 
@@ -178,7 +176,6 @@ impl ScheduleService for Services {
         let skipped = Some(advance.skipped.clone().into());
         let command = ScheduleCommand::Resume { revision, advance };
         propose(self, &caller, &request.name, command).await?;
-        tracing::info!(schedule = request.name, "schedule resumed");
         Ok(Response::new(v1::ResumeScheduleResponse { skipped }))
     }
 
@@ -223,7 +220,6 @@ impl ScheduleService for Services {
     ) -> Result<Response<v1::RemoveScheduleResponse>, Status> {
         let (caller, request) = opened(request)?;
         propose(self, &caller, &request.name, ScheduleCommand::Remove).await?;
-        tracing::info!(schedule = request.name, "schedule removed");
         Ok(Response::new(v1::RemoveScheduleResponse {}))
     }
 }

@@ -76,11 +76,6 @@ impl WorkerService for Services {
         // A cached `true` stays true. Recheck a cached `false`: this worker may be the first one.
         let common = self.common_answer.get(|| self.answer_to_all());
         let workers_need_tickets = common.workers_need_tickets || self.workers_need_tickets();
-        tracing::info!(
-            worker_id = %worker.worker,
-            worker_epoch = worker.epoch.0,
-            "worker registered"
-        );
         Ok(Response::new(v1::RegisterWorkerResponse {
             worker: Some(worker.into()),
             lease_ms: millis(leader.settings().lease),

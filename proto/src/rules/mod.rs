@@ -2,6 +2,7 @@
 //!
 //! A method that has no rule is refused for every caller.
 
+pub mod audit;
 pub mod table;
 
 use tonic::{Code, Status};
