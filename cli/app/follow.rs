@@ -39,6 +39,12 @@ const STATUS_PAUSE_MAX: Duration = Duration::from_secs(3);
 const OUTAGE_MAX_S: usize = 600;
 const OUTAGE_SET_BY_TESTS: &str = "VIVAT_OUTAGE_S";
 
+/// Returns for how long a command that waits goes on without a leader.
+pub fn outage_max() -> Duration {
+    let outage_max_s = vivat_failpoint::setting(OUTAGE_SET_BY_TESTS, OUTAGE_MAX_S);
+    Duration::from_secs(outage_max_s as u64)
+}
+
 /// How a wait ended.
 #[derive(Debug)]
 pub enum Ended {
@@ -119,9 +125,7 @@ impl Changes {
     fn start(client: LeaderClient, job: JobId) -> Self {
         let (sender, queue) = mpsc::channel(CHANGES_QUEUED_MAX);
         let task = tokio::spawn(async move {
-            let outage_max_s = vivat_failpoint::setting(OUTAGE_SET_BY_TESTS, OUTAGE_MAX_S);
-            let outage_max = Duration::from_secs(outage_max_s as u64);
-            let mut watch = client.watch_job(job).through_outages(outage_max);
+            let mut watch = client.watch_job(job).through_outages(outage_max());
             while let Some(next) = watch.next().await.transpose() {
                 let ends = next.is_err();
                 if sender.send(next).await.is_err() || ends {

@@ -10,6 +10,7 @@ use vivat_view::quantity::TimeSpan;
 use super::admission::{
     AllowArgs, JoinArgs, PartyCommand, RevokeArgs, TokenCommand, certificate_life,
 };
+use super::limit::LimitArgs;
 use super::process::Peer;
 
 /// `vivat cluster ...`
@@ -90,6 +91,13 @@ pub enum ClusterCommand {
         Counts the time of all attempts that have ended, whatever their outcome. A worker gives, \
         and the owner of a job uses. A worker and a client with the same name share a line.")]
     Credit,
+    /// Show or set the limits on each owner's slots and stored bytes
+    Limit(LimitArgs),
+    /// The slots that jobs could use now, and those that are live, for each kind of --needs
+    #[command(after_help = "Example:\n  vivat cluster demand -o json\n\n\
+        Counts the tasks that run or are ready. The first row is always that without needs. Start \
+        workers while more slots are wanted than live.")]
+    Demand,
     /// The identities of the cluster's members
     #[command(after_help = "Example:\n  \
         vivat cluster identity issue worker/attic --authority authority.pem attic.pem")]

@@ -99,6 +99,11 @@ impl Draft {
         self.settings.reuse
     }
 
+    /// Returns the time after which the job fails.
+    pub fn job_timeout(&self) -> Option<TimeSpan> {
+        self.settings.job_timeout
+    }
+
     /// Returns true if the job notifies somebody of its end.
     pub fn notifies(&self) -> bool {
         self.notify.is_some()

@@ -15,6 +15,7 @@ use prometheus_client::registry::Registry;
 use vivat_core::view::ScheduleCounts;
 use vivat_shared::health::Health;
 use vivat_shared::ids::{Seat, WorkerId};
+use vivat_shared::resources::SlotDemand;
 
 use crate::raft::{MaxLatencies, Straggler};
 
@@ -43,6 +44,8 @@ pub(crate) struct Snapshot {
     pub(crate) pulls_waiting: u64,
     /// Tasks that wait for a slot; 0 if this replica doesn't lead.
     pub(crate) tasks_waiting: u64,
+    /// Wanted and live slots; empty if this replica doesn't lead.
+    pub(crate) demand: Vec<SlotDemand>,
     /// Ended jobs that could not be stored; 0 if this replica doesn't lead.
     pub(crate) jobs_unstored: u64,
     /// The worst latencies seen.
@@ -121,6 +124,7 @@ impl Metrics {
         snapshot.register_counts(&mut registry);
         snapshot.register_latencies(&mut registry);
         snapshot.register_labelled(&mut registry);
+        snapshot.register_demand(&mut registry);
         snapshot.register_schedules(&mut registry);
         self.register(&mut registry);
         let mut body = String::new();
@@ -256,6 +260,18 @@ impl Snapshot {
         registry.register("not_following_ms", help, gauges(lags.clone()));
         let lags = lags.map(|(labels, ms)| (labels, Duration::from_millis(ms).as_secs_f64()));
         registry.register("not_following_seconds", help, gauges(lags));
+    }
+
+    fn register_demand(&self, registry: &mut Registry) {
+        let labels = |row: &SlotDemand| vec![("needs", row.needs.clone())];
+        let rows = self.demand.iter();
+        let wanted = rows.clone().map(|row| (labels(row), row.slots_wanted));
+        let help = "Slots that tasks with these needs could use now, on the leader";
+        registry.register("slots_wanted", help, gauges(wanted));
+
+        let live = rows.map(|row| (labels(row), row.slots_live));
+        let help = "Slots that live workers have for tasks with these needs, on the leader";
+        registry.register("slots_live", help, gauges(live));
     }
 
     fn register_schedules(&self, registry: &mut Registry) {

@@ -455,6 +455,10 @@ class Cluster:
         """Returns descriptions of the workers."""
         return self._command.json("node", "list")  # type: ignore[no-any-return]
 
+    def demand(self) -> list[dict[str, Any]]:
+        """Returns the wanted and the live slots for each kind of needs, first for none."""
+        return self._command.json("cluster", "demand")  # type: ignore[no-any-return]
+
     def status(self) -> dict[str, Any]:
         """Returns the state of the masters and a summary."""
         return self._command.json("cluster", "status")  # type: ignore[no-any-return]

@@ -5,6 +5,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use serde::Serialize;
+
 use crate::ids::TaskId;
 use crate::job::{JobSpec, StepSpec};
 use crate::quantity::bytes;
@@ -146,6 +148,17 @@ impl fmt::Display for Resources {
         };
         f.write_str(&self.iter().map(pair).collect::<Vec<_>>().join(","))
     }
+}
+
+/// The slots that tasks with equal needs could use now, and those that workers have for them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct SlotDemand {
+    /// What each task needs, like `cores=4,gpu=1`; empty if nothing.
+    pub needs: String,
+    /// The slots for the tasks that run or are ready.
+    pub slots_wanted: u64,
+    /// The slots that such tasks can fill on the workers that take tasks.
+    pub slots_live: u64,
 }
 
 /// A device that commands may open if they have a unit of a resource.

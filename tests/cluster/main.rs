@@ -24,6 +24,7 @@ mod disk_load;
 mod disk_mounts;
 mod each;
 mod each_cluster;
+mod elastic;
 mod equal_bytes;
 mod errors;
 mod exactly_once;

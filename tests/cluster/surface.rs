@@ -189,6 +189,8 @@ fn ask_as_a_guest(reader: &mut Reader) {
     );
     reader.ask("cluster identity list", &[]);
     reader.ask("cluster credit", &[]);
+    reader.ask("cluster limit", &["guest", "--slots=2"]);
+    reader.ask("cluster demand", &[]);
     reader.ask("cluster identity revoke", &["client/guest"]);
     reader.ask("cluster identity allow", &["client/guest"]);
     reader.ask("cluster token revoke", &[&text(&token, "token_id")]);

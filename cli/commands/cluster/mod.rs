@@ -3,8 +3,10 @@
 mod admission;
 mod check;
 mod credit;
+mod demand;
 mod init;
 mod join;
+mod limit;
 mod masters;
 mod members;
 mod snapshot;
@@ -52,6 +54,8 @@ pub async fn cluster(app: &App, command: ClusterCommand) -> Result<(), Failure> 
         ClusterCommand::Token { command } => admission::token(app, command).await,
         ClusterCommand::Party { command } => admission::party(app, command).await,
         ClusterCommand::Credit => credit::list(app).await,
+        ClusterCommand::Demand => demand::list(app).await,
+        ClusterCommand::Limit(args) => limit::limit(app, &args).await,
         ClusterCommand::Identity { command } => match command {
             IdentityCommand::Issue(args) => init::issue(app, &args),
             IdentityCommand::List => members::list(app).await,

@@ -4,6 +4,7 @@ mod directory;
 pub mod each;
 pub mod embedded;
 mod fetch;
+mod first_worker;
 pub mod fit;
 pub mod input_names;
 pub mod remarks;
@@ -30,6 +31,7 @@ use vivat_view::quantity::TimeSpan;
 
 use self::embedded::Embedded;
 use self::fetch::Fetch;
+use self::first_worker::choose_transfer;
 use self::fit::fit_to_cluster;
 use self::reupload::Reupload;
 use self::submit::{submit_draft, upload_and_submit};
@@ -131,8 +133,9 @@ async fn run_watched(
         let scratch = std::env::temp_dir();
         let result = draft.output.is_none().then_some(scratch.as_path());
         let files: Vec<&Path> = draft.files_of_this_host().chain(result).collect();
-        let transfer = tokio::select! {
-            transfer = Transfer::choose(&client, &draft, &files, Attendance::Prints) => transfer?,
+        let choosing = choose_transfer(app, &client, &draft, &files, Attendance::Prints, timeout);
+        let (transfer, time_left) = tokio::select! {
+            chosen = choosing => chosen?,
             () = interrupt.wait() => return Err(interrupted("the job")),
         };
         let run = Run {
@@ -140,6 +143,7 @@ async fn run_watched(
             client: &client,
             embedded: None,
             timeout,
+            time_left,
             ended,
         };
         let page = page(app, &client, ui).await?;
@@ -161,6 +165,7 @@ async fn run_watched(
         client: embedded.client(),
         embedded: Some(embedded.directory()),
         timeout,
+        time_left: timeout,
         ended,
     };
     let result = match page(app, embedded.client(), ui).await {
@@ -237,6 +242,8 @@ struct Run<'a> {
     /// The directory of the cluster if it ends with this process.
     embedded: Option<&'a Path>,
     timeout: Option<TimeSpan>,
+    /// What the wait for the first worker has left of `timeout`.
+    time_left: Option<TimeSpan>,
     ended: &'a OnEnd<'a>,
 }
 
@@ -326,7 +333,7 @@ impl Run<'_> {
                 upload_and_submit(app, client, draft, transfer, true).await?;
             reupload.remove_obsolete(client).await;
             repeat::note_if_known(app, submitted);
-            let time_left = reupload.time_left(self.timeout);
+            let time_left = reupload.time_left(self.time_left);
             let following = self.follow(submitted.job, time_left, interrupt);
             // If `submit` has used the key first, its dataset must stay.
             let job = if submitted.created && repeat::keeps_result(draft) {
@@ -360,7 +367,7 @@ impl Run<'_> {
                 submitted = submit_draft(self.client, draft, spec) => submitted?,
                 () = interrupt.wait() => return Err(self.interrupted_early()),
             };
-            let time_left = reupload.time_left(self.timeout);
+            let time_left = reupload.time_left(self.time_left);
             let job = self.follow(submitted.job, time_left, interrupt).await?;
             repeated = reupload
                 .next_draft(self.app, self.client, draft, &job)

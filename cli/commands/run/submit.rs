@@ -11,6 +11,7 @@ use vivat_view::failure::Failure;
 use vivat_view::quantity::TimeSpan;
 
 use super::fetch::{Fetch, until_fetched};
+use super::first_worker::choose_transfer;
 use super::fit::{check_level, fit_to_cluster, note_missing_secrets};
 use super::remarks::note_early;
 use super::reupload::Reupload;
@@ -64,7 +65,8 @@ pub async fn submit_as(
     } else {
         Attendance::Detaches
     };
-    let transfer = Transfer::choose(&client, &draft, &files, attendance).await?;
+    let (transfer, time_left) =
+        choose_transfer(app, &client, &draft, &files, attendance, timeout).await?;
     let mut reupload = Reupload::new(&draft);
     let (mut job, fetched) = loop {
         let (submitted, fetched) =
@@ -78,7 +80,7 @@ pub async fn submit_as(
         if !app.print.is_json() {
             app.data(&format!("{id}\n"))?;
         }
-        let time_left = reupload.time_left(timeout);
+        let time_left = reupload.time_left(time_left);
         let waiting = async {
             let progress = Progress::new(app);
             let mut interrupt = Interrupt::new()?;

@@ -2,6 +2,7 @@
 
 mod blocks;
 mod constant_load;
+mod demand;
 mod kept_stages;
 mod keys;
 mod limits;

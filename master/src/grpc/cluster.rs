@@ -146,6 +146,20 @@ impl ClusterService for Services {
         Ok(Response::new(v1::ListWorkersResponse { workers, secrets }))
     }
 
+    async fn get_demand(
+        &self,
+        _request: Request<v1::GetDemandRequest>,
+    ) -> Result<Response<v1::GetDemandResponse>, Status> {
+        super::demand::get(self).await.map(Response::new)
+    }
+
+    async fn want_worker(
+        &self,
+        request: Request<v1::WantWorkerRequest>,
+    ) -> Result<Response<v1::WantWorkerResponse>, Status> {
+        super::demand::want_worker(self, request.get_ref()).map(Response::new)
+    }
+
     async fn get_usage(
         &self,
         request: Request<v1::GetUsageRequest>,

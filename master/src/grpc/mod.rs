@@ -10,6 +10,7 @@ mod call_guard;
 mod cluster;
 mod credit;
 mod data;
+mod demand;
 mod disk_limit;
 mod enrolment;
 mod exchanges;
@@ -17,6 +18,7 @@ mod jobs;
 mod key_uses;
 mod keys;
 mod outputs;
+mod owner_limits;
 mod rate_limiter;
 mod recent;
 mod schedules;
@@ -43,6 +45,7 @@ use vivat_proto::v1::data_service_server::DataServiceServer;
 use vivat_proto::v1::enrolment_service_server::EnrolmentServiceServer;
 use vivat_proto::v1::job_service_server::JobServiceServer;
 use vivat_proto::v1::key_service_server::KeyServiceServer;
+use vivat_proto::v1::limit_service_server::LimitServiceServer;
 use vivat_proto::v1::schedule_service_server::ScheduleServiceServer;
 use vivat_proto::v1::value_service_server::ValueServiceServer;
 use vivat_proto::v1::worker_service_server::WorkerServiceServer;
@@ -220,6 +223,7 @@ pub(crate) async fn serve(
         .add_service(workers)
         .add_service(data)
         .add_service(values)
+        .add_service(LimitServiceServer::new(services.clone()))
         .add_service(KeyServiceServer::new(services.clone()))
         .add_service(ScheduleServiceServer::new(services))
         .add_service(enrolment)

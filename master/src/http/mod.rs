@@ -26,6 +26,7 @@ use vivat_shared::ids::WorkerId;
 use vivat_shared::view::{JobState, WorkerState};
 
 use crate::leader::Gate;
+use crate::leader::demand::slot_demand;
 use crate::metrics::{Metrics, Snapshot};
 use crate::raft::{Handle, Role};
 
@@ -169,6 +170,7 @@ async fn render(
         proposals_waiting: depths.proposals as u64,
         pulls_waiting: depths.pulls as u64,
         tasks_waiting,
+        demand: leader.as_deref().map(slot_demand).unwrap_or_default(),
         jobs_unstored: stuck.map_or(0, |stuck| stuck.jobs.len() as u64),
         cluster: status.cluster_id.to_string(),
         seat: status.seat.0,

@@ -225,6 +225,7 @@ impl Lifecycle {
             summaries: Arc::new(Summaries::new()),
             storing: Storing::default(),
             usage: super::usage::UsageHistory::new(),
+            waiting_commands: super::demand::WaitingCommands::default(),
             schedule_clock: schedules::ScheduleClock::default(),
         });
         leader.run_part(pump.run(leader.closed.clone()));

@@ -14,6 +14,7 @@
 mod ahead;
 mod alarm;
 pub(crate) mod data;
+pub(crate) mod demand;
 mod duties;
 pub mod error;
 pub mod gate;
@@ -148,6 +149,7 @@ pub struct Leader {
     summaries: Arc<Summaries>,
     storing: Storing,
     pub(crate) usage: usage::UsageHistory,
+    pub(crate) waiting_commands: demand::WaitingCommands,
     pub(crate) schedule_clock: schedules::ScheduleClock,
 }
 

@@ -49,6 +49,10 @@ pub const RULES: &[(&str, &[Rule])] = &[
         &[("FindKey", &[Submitter]), ("ListKeyUsage", &[Reader])],
     ),
     (
+        "vivat.v1.LimitService",
+        &[("SetLimits", &[Admin]), ("ListLimits", &[Reader])],
+    ),
+    (
         "vivat.v1.ScheduleService",
         &[
             ("PutSchedule", &[Submitter]),
@@ -66,6 +70,8 @@ pub const RULES: &[(&str, &[Rule])] = &[
             ("GetClusterStatus", &[Reader, Worker, Master]),
             ("ListWorkers", &[Reader]),
             ("GetUsage", &[Reader]),
+            ("GetDemand", &[Reader]),
+            ("WantWorker", &[Submitter]),
             ("TransferLeader", &[Admin]),
             ("CommitNoop", &[Admin]),
             ("DrainWorker", &[Admin]),

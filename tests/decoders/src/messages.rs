@@ -27,6 +27,7 @@ use vivat_shared::job::JobSpec;
 use vivat_shared::job_query::JobQuery;
 use vivat_shared::keys::KeyRecord;
 use vivat_shared::logs::LogEntry;
+use vivat_shared::owner_limits::{LimitChange, Limits, OwnerUse};
 use vivat_shared::schedule::{ScheduleSpec, ScheduleView};
 use vivat_shared::timeline::AttemptSpan;
 use vivat_shared::view::{JobView, WorkerView};
@@ -41,7 +42,7 @@ pub const DETAILS: Target = Target::new("error_details", details, detail_values)
 type Check = fn(&[u8]);
 
 /// First the messages with a domain type, then those that are read field by field.
-const CHECKS: [Check; 178] = [
+const CHECKS: [Check; 182] = [
     |bytes| both::<v1::JobSpec, JobSpec>(bytes),
     |bytes| both::<v1::Job, JobView>(bytes),
     |bytes| both::<v1::JobFailure, JobFailure>(bytes),
@@ -206,6 +207,11 @@ const CHECKS: [Check; 178] = [
     |bytes| both::<v1::KeyRecord, KeyRecord>(bytes),
     |bytes| both::<v1::PutScheduleRequest, ScheduleSpec>(bytes),
     |bytes| both::<v1::Schedule, ScheduleView>(bytes),
+    |bytes| both::<v1::SetLimitsRequest, LimitChange>(bytes),
+    |bytes| both::<v1::Limits, Limits>(bytes),
+    |bytes| both::<v1::OwnerUse, OwnerUse>(bytes),
+    message::<v1::ListLimitsRequest>,
+    message::<v1::ListLimitsResponse>,
     message::<v1::FindKeyRequest>,
     message::<v1::FindKeyResponse>,
     message::<v1::ListKeyUsageResponse>,
@@ -220,6 +226,10 @@ const CHECKS: [Check; 178] = [
     message::<v1::RunScheduleRequest>,
     message::<v1::RunScheduleResponse>,
     message::<v1::RemoveScheduleRequest>,
+    message::<v1::GetDemandResponse>,
+    message::<v1::SlotDemand>,
+    message::<v1::WantWorkerRequest>,
+    message::<v1::WantWorkerResponse>,
 ];
 
 fn conversions(bytes: &[u8]) {

@@ -2,6 +2,7 @@
 //! as the age of a heartbeat. It fills them in itself.
 
 mod attempts;
+mod demand;
 mod faults;
 mod find;
 mod mark;
@@ -26,6 +27,7 @@ use crate::scheduler::LivenessView;
 use crate::state::{Active, Ended, Job, JobEnd, Life, Notice, Phase, Presence, State, Worker};
 
 pub use attempts::{AttemptReader, Step, held_ms, running};
+pub use demand::{DEMAND_ROWS_MAX, slot_demand};
 pub use find::{JobsFound, TextSearch, with_failed_inputs};
 pub use mark::JobMark;
 pub use owner_limits::limits;

@@ -439,6 +439,20 @@ impl ClusterService for Service {
         Ok(Response::new(RemoveWorkerResponse {}))
     }
 
+    async fn get_demand(
+        &self,
+        _request: Request<GetDemandRequest>,
+    ) -> Result<Response<GetDemandResponse>, Status> {
+        Err(Status::unimplemented("no test asks"))
+    }
+
+    async fn want_worker(
+        &self,
+        _request: Request<WantWorkerRequest>,
+    ) -> Result<Response<WantWorkerResponse>, Status> {
+        Err(Status::unimplemented("no test asks"))
+    }
+
     async fn get_usage(
         &self,
         _request: Request<GetUsageRequest>,
