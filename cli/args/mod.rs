@@ -13,6 +13,7 @@ pub mod each;
 pub mod file_value;
 pub mod help;
 pub mod job;
+pub mod limit;
 pub mod mrjob;
 pub mod placeholders;
 pub mod process;

@@ -32,7 +32,12 @@ pub async fn job(
 /// Warns of unknown client names. Anyone who later joins under a mistyped name would get access.
 async fn tell_unknown(app: &App, client: &LeaderClient, with: Option<&SharedWith>) {
     let named = with.map_or_else(Vec::new, |with| [with.names(), with.changers()].concat());
-    let mut unknown: BTreeSet<String> = named.into_iter().filter(|name| name != ALL).collect();
+    let names = named.into_iter().filter(|name| name != ALL).collect();
+    note_unknown_clients(app, client, names).await;
+}
+
+/// Prints a remark for each of these names that no client has.
+pub async fn note_unknown_clients(app: &App, client: &LeaderClient, mut unknown: BTreeSet<String>) {
     if unknown.is_empty() {
         return;
     }

@@ -18,6 +18,7 @@ mod keys;
 mod logs;
 mod notify;
 pub mod outcome;
+pub mod owner_limits;
 mod schedule;
 pub mod secrets;
 mod stage;
