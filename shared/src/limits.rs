@@ -56,6 +56,8 @@ pub fn prefetch_max(slots: u32) -> u32 {
 pub const SLOTS_MAX: u32 = 1_024;
 /// Bytes in one message of a segment or snapshot stream.
 pub const STREAM_CHUNK_BYTES: usize = 256 * 1024;
+/// A temporary block of up to this size may use the headroom that workers keep on their disks.
+pub const SMALL_BLOCK_BYTES: u64 = 2 * 1024 * 1024;
 /// A key that a program may emit.
 pub const KEY_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// A record of input; a longer one fails the attempt with `InvalidInput`.

@@ -219,6 +219,7 @@ impl Lent {
             ticket: ticket.clone(),
             ticket_owner: owner.to_owned(),
             next_tickets: Vec::new(),
+            is_temporary: false,
         }
     }
 

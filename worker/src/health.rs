@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 use vivat_shared::health::Health;
-use vivat_store::Usage;
+use vivat_store::{Room, Usage};
 
 use crate::blocks::Blocks;
 use crate::dir::WorkerDir;
@@ -40,6 +40,8 @@ pub(crate) struct DiskSpace {
     pub(crate) is_full: bool,
     pub(crate) free_bytes: u64,
     pub(crate) blocks: Usage,
+    /// `None` if the disk does not tell.
+    pub(crate) room: Option<Room>,
 }
 
 impl DiskSpace {
@@ -51,6 +53,7 @@ impl DiskSpace {
             is_full,
             free_bytes: if is_full { 0 } else { dir.free_bytes() },
             blocks: blocks.usage(),
+            room: blocks.store().room().ok(),
         }
     }
 }

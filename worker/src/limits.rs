@@ -11,8 +11,8 @@ use crate::config::WorkerConfig;
 use crate::hours::Hours;
 use crate::shared_attempts::SharedAttempts;
 
-/// If blocks take this percentage of their limit, the disk counts as full.
-const DISK_FULL_PERCENT: u64 = 95;
+/// The disk counts as full if at most this percentage of the limit for blocks is left for datasets.
+const DISK_LEFT_PERCENT: u64 = 5;
 /// The bandwidth limit counts as reached if transfers waited for `1 / WAITED_SHARE` of the time.
 const WAITED_SHARE: u32 = 2;
 
@@ -30,8 +30,8 @@ pub(crate) struct Limits {
 pub(crate) struct Shortages {
     /// Bytes that blocks may take on the disk.
     pub(crate) disk_bytes: u64,
-    /// Bytes that they take now.
-    pub(crate) disk_used_bytes: u64,
+    /// Bytes that are left for datasets, if the disk tells.
+    pub(crate) room_bytes: Option<u64>,
     /// Fetched segments were written to files because memory was short.
     pub(crate) memory: bool,
 }
@@ -67,10 +67,12 @@ impl Limits {
         }
         let since = self.since_last();
         let waited = self.throttle.as_ref().map(Throttle::take_waited);
-        let room = u128::from(shortages.disk_bytes) * u128::from(DISK_FULL_PERCENT) / 100;
+        let room_min = shortages.disk_bytes / 100 * DISK_LEFT_PERCENT;
         if rests {
             Some(WorkerLimit::Hours)
-        } else if shortages.disk_bytes > 0 && u128::from(shortages.disk_used_bytes) >= room {
+        } else if shortages.disk_bytes > 0
+            && shortages.room_bytes.is_some_and(|room| room <= room_min)
+        {
             Some(WorkerLimit::Disk)
         } else if waited.is_some_and(|waited| waited * WAITED_SHARE >= since) {
             Some(WorkerLimit::Bandwidth)

@@ -89,6 +89,7 @@ impl DataService for Services {
             index: request.block_index,
         };
         disk_limit::note_part(self, &caller, block, request.part_bytes).await?;
+        let is_temporary = request.is_temporary || leader.is_upload(dataset);
         let pipelines = leader.place(&PlaceRequest {
             dataset,
             count: PIPELINES_MAX.min(request.count.max(1) as usize),
@@ -96,6 +97,7 @@ impl DataService for Services {
             block_bytes: request.block_bytes,
             avoid: request.avoid.into_iter().map(WorkerId).collect(),
             near_host: request.near_host,
+            is_temporary,
         });
         if pipelines.iter().any(Vec::is_empty) || pipelines.is_empty() {
             let raft = leader.raft();
@@ -116,6 +118,7 @@ impl DataService for Services {
             pipelines: pipelines.collect::<Result<_, Status>>()?,
             ticket,
             read_ticket,
+            is_temporary,
         }))
     }
 

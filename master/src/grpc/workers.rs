@@ -143,6 +143,7 @@ impl WorkerService for Services {
     ) -> Result<Response<v1::HeartbeatResponse>, Status> {
         let leader = self.leader_for_worker()?;
         let (caller, request) = opened(request)?;
+        let disk = DiskFigures::from(&request);
         let worker = self.calling_worker(&caller, request.worker)?;
         let held = attempts(request.held)?;
         let checks = checks(request.checks.unwrap_or_default(), &request.progress)?;
@@ -159,10 +160,6 @@ impl WorkerService for Services {
         let jobs_with = |wanted: JobFiles| {
             let jobs = files.iter().filter(|(_, files)| *files == wanted);
             jobs.map(|(job, _)| job.0).collect()
-        };
-        let disk = DiskFigures {
-            bytes: request.disk_bytes,
-            used: request.disk_used_bytes,
         };
         leader.usage.note(
             worker.worker,

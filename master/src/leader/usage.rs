@@ -177,7 +177,7 @@ mod tests {
                 worker,
                 running.to_vec(),
                 Some(machine),
-                &DiskFigures { bytes: 0, used: 0 },
+                &DiskFigures::default(),
             );
             tokio::time::advance(Duration::from_secs(1)).await;
         }

@@ -199,6 +199,7 @@ const CHECKS: [Check; 182] = [
     message::<v1::GetUsageResponse>,
     message::<v1::UsageSample>,
     message::<v1::MachineLoad>,
+    message::<v1::BlockRoom>,
     message::<v1::Durations>,
     message::<v1::AnnounceSecretsRequest>,
     message::<v1::AnnounceSecretsResponse>,

@@ -27,6 +27,7 @@ use vivat_shared::ids::{AttemptId, BlockId};
 use vivat_shared::limits::{LOG_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, STREAM_CHUNK_BYTES};
 use vivat_shared::logs::{AttemptLog, failed_inputs_block, log_block};
 use vivat_shared::resources::Allocation;
+use vivat_store::Retention;
 
 use super::masks::MaskedSecrets;
 use super::services::Services;
@@ -367,12 +368,11 @@ fn store_log_block(
     id: BlockId,
     text: Vec<u8>,
 ) -> io::Result<ReplicatedBlock> {
-    let replicator = services.replicator(grant);
+    let replicator = services.replicator(grant, Retention::Lasting);
+    let bytes = text.len() as u64;
     let mut text = Bytes::from(text);
     let writing = async {
-        let mut block = replicator
-            .begin(id, 0, LOG_BYTES_MAX, LOG_BYTES_MAX)
-            .await?;
+        let mut block = replicator.begin(id, 0, bytes, bytes).await?;
         while !text.is_empty() {
             let piece = text.split_to(text.len().min(STREAM_CHUNK_BYTES));
             block.output.write(piece).await.map_err(io::Error::other)?;

@@ -14,6 +14,7 @@ use vivat_files::secrets::{OwnCredentials, Secrets};
 use vivat_ground::Transport;
 use vivat_shared::ids::JobId;
 use vivat_shared::networks::Networks;
+use vivat_store::Retention;
 
 use super::broadcast::Broadcasts;
 use super::downloads::FailedPlanners;
@@ -142,12 +143,17 @@ impl Services {
     }
 
     /// Returns the writer of an attempt's blocks, which also makes their copies.
-    pub(crate) fn replicator<'r>(&'r self, grant: &'r Grant) -> Replicator<'r> {
+    pub(crate) fn replicator<'r>(
+        &'r self,
+        grant: &'r Grant,
+        retention: Retention,
+    ) -> Replicator<'r> {
         Replicator {
             blocks: &self.blocks,
             leader: &self.leader,
             leader_waits: &grant.leader_waits,
             worker: grant.worker.worker,
+            retention,
         }
     }
 }

@@ -123,6 +123,8 @@ pub struct BlockWriteError {
     pub block: BlockId,
     /// Why each worker failed.
     pub failed: Vec<FailedHop>,
+    /// True if the writer's own store had no room.
+    pub is_full: bool,
 }
 
 fn told(refusals: &[Refusal]) -> String {

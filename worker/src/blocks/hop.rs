@@ -14,6 +14,7 @@ use vivat_proto::v1::block_service_client::BlockServiceClient;
 use vivat_proto::v1::write_block_request::Part;
 use vivat_shared::dataset::Holder;
 use vivat_shared::ids::WorkerId;
+use vivat_store::Retention;
 
 use super::error::FailedHop;
 use super::pipeline::{Piece, Sink, WriteRequest};
@@ -50,6 +51,7 @@ pub(super) fn start(blocks: &Blocks, order: WriteRequest) -> Option<Hop> {
         ticket: order.ticket.ticket,
         ticket_owner: order.ticket.owner,
         next_tickets: order.next_tickets,
+        is_temporary: order.retention == Retention::Temporary,
     };
     let sending = blocks.clone();
     let sink = Sink::start(blocks.runtime(), |pieces| async move {

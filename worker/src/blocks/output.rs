@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use vivat_shared::dataset::{BlockSummary, Holder, ReplicatedBlock};
 use vivat_shared::ids::BlockId;
+use vivat_store::{Retention, StoreError};
 
 use super::Blocks;
-use super::error::{BlockWriteError, FailedHop};
-use super::pipeline::{Pipeline, ShownTicket, WriteRequest};
+use super::error::{BlockWriteError, FailedHop, KeepError};
+use super::pipeline::{End, Pipeline, ShownTicket, WriteRequest};
 
 /// A block that is being written. If it is dropped before [`BlockOutput::finish`], no worker keeps
 /// any of it.
@@ -55,7 +56,13 @@ impl Blocks {
     /// Starts a block of at most `bytes_max` bytes. It is written on this worker, which passes it
     /// on to the workers in `next`. A block id must never be used for other bytes.
     #[must_use]
-    pub fn write(&self, block: BlockId, bytes_max: u64, next: impl Into<NextHops>) -> BlockOutput {
+    pub fn write(
+        &self,
+        block: BlockId,
+        bytes_max: u64,
+        retention: Retention,
+        next: impl Into<NextHops>,
+    ) -> BlockOutput {
         let NextHops {
             workers,
             ticket,
@@ -65,6 +72,7 @@ impl Blocks {
             let order = WriteRequest {
                 block,
                 bytes_max,
+                retention,
                 next: workers,
                 ticket: ShownTicket {
                     ticket,
@@ -99,18 +107,18 @@ impl BlockOutput {
     /// Returns an error if no worker accepts the block any more.
     pub async fn write(&mut self, piece: Bytes) -> Result<(), BlockWriteError> {
         let Some(pipeline) = &mut self.pipeline else {
-            return Err(self.nobody(Vec::new()));
+            return Err(self.nobody(End::default()));
         };
         self.bytes += piece.len() as u64;
         self.crc32c = crc32c::crc32c_append(self.crc32c, &piece);
         if pipeline.push(piece).await {
             return Ok(());
         }
-        let failed = match self.pipeline.take() {
-            Some(pipeline) => pipeline.end().await.failed,
-            None => Vec::new(),
+        let end = match self.pipeline.take() {
+            Some(pipeline) => pipeline.end().await,
+            None => End::default(),
         };
-        Err(self.nobody(failed))
+        Err(self.nobody(end))
     }
 
     /// Waits until each worker has stored the block or failed.
@@ -120,11 +128,11 @@ impl BlockOutput {
     /// Returns an error if no worker has stored it.
     pub async fn finish(mut self) -> Result<WrittenBlock, BlockWriteError> {
         let Some(pipeline) = self.pipeline.take() else {
-            return Err(self.nobody(Vec::new()));
+            return Err(self.nobody(End::default()));
         };
         let end = pipeline.finish(self.bytes, self.crc32c).await;
         if end.workers.is_empty() {
-            return Err(self.nobody(end.failed));
+            return Err(self.nobody(end));
         }
         Ok(WrittenBlock {
             block: ReplicatedBlock {
@@ -139,10 +147,11 @@ impl BlockOutput {
         })
     }
 
-    fn nobody(&self, failed: Vec<FailedHop>) -> BlockWriteError {
+    fn nobody(&self, end: End) -> BlockWriteError {
         BlockWriteError {
             block: self.block,
-            failed,
+            is_full: matches!(end.own, Some(KeepError::Store(StoreError::Full { .. }))),
+            failed: end.failed,
         }
     }
 }

@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use vivat_ground::Threads;
 use vivat_shared::dataset::{BlockSummary, Holder};
 use vivat_shared::ids::{BlockId, WorkerId};
-use vivat_store::{BlockWriter, Created, StoreError};
+use vivat_store::{BlockWriter, Created, Retention, StoreError};
 
 use super::error::{FailedHop, KeepError};
 use super::hop::{self, Hop};
@@ -51,6 +51,7 @@ pub(super) struct ShownTicket {
 pub(super) struct WriteRequest {
     pub(super) block: BlockId,
     pub(super) bytes_max: u64,
+    pub(super) retention: Retention,
     /// The workers that get it next.
     pub(super) next: Vec<Holder>,
     /// The write ticket to show to the first worker in `next`.
@@ -63,7 +64,7 @@ pub(super) struct WriteRequest {
 }
 
 /// The result of a pipeline.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct End {
     /// Workers that have stored the block durably.
     pub(super) workers: Vec<WorkerId>,
@@ -147,9 +148,13 @@ impl Pipeline {
     /// Starts the pipeline.
     pub(super) fn start(blocks: &Blocks, order: WriteRequest) -> Self {
         let (store, threads) = (blocks.store().clone(), blocks.threads());
-        let (block, bytes_max) = (order.block, order.bytes_max);
+        let (block, bytes_max, retention) = (order.block, order.bytes_max, order.retention);
         let own = Sink::start(blocks.runtime(), |pieces| async move {
-            let created = move || store.create(block, bytes_max).map_err(KeepError::Store);
+            let created = move || {
+                store
+                    .create_as(block, bytes_max, retention)
+                    .map_err(KeepError::Store)
+            };
             match in_threads(threads, created).await? {
                 Created::Writer(writer) => write(writer, threads, pieces).await,
                 Created::Already(present) => compare(present, pieces).await,

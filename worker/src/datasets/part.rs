@@ -68,6 +68,10 @@ impl<'t> DatasetPart<'t> {
     /// Returns an error if no worker stored a block, or if the attempt was stopped.
     pub(crate) fn finish(mut self) -> io::Result<Vec<ReplicatedBlock>> {
         let rest = self.gathered.split().freeze();
+        if self.current.is_none() && !rest.is_empty() {
+            // The size is known, so the block needs no more room than that.
+            self.current = Some(self.begin(rest.len() as u64)?);
+        }
         self.push(rest)?;
         self.end_block()?;
         Ok(self.written)
@@ -102,7 +106,8 @@ impl<'t> DatasetPart<'t> {
 
     fn send(&mut self, piece: Bytes) -> io::Result<()> {
         if self.current.is_none() {
-            self.current = Some(self.begin()?);
+            let bytes_max = self.block_bytes() + OVERSHOOT_BYTES + STREAM_CHUNK_BYTES as u64;
+            self.current = Some(self.begin(bytes_max)?);
         }
         let Some(current) = &mut self.current else {
             return Ok(());
@@ -112,16 +117,16 @@ impl<'t> DatasetPart<'t> {
             .map_err(io::Error::other)
     }
 
-    fn begin(&self) -> io::Result<OpenBlock> {
+    fn begin(&self, bytes_max: u64) -> io::Result<OpenBlock> {
         let number = number_of(self.written.len())?;
         let order = &self.order;
         let block = output_block(order.output, order.partition, order.attempt, number);
         let part_bytes = self.written.iter().map(|block| block.summary.bytes).sum();
-        let bytes_max = self.block_bytes() + OVERSHOOT_BYTES + STREAM_CHUNK_BYTES as u64;
+        let room_bytes = bytes_max.min(FIRST_RESERVATION_BYTES);
         order.wait(
             order
                 .replicator
-                .begin(block, part_bytes, FIRST_RESERVATION_BYTES, bytes_max),
+                .begin(block, part_bytes, room_bytes, bytes_max),
         )?
     }
 

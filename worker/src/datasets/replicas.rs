@@ -15,6 +15,7 @@ use vivat_proto::error::detail_of;
 use vivat_proto::v1;
 use vivat_shared::dataset::{Holder, LocatedBlock, REPLICAS_DEFAULT, ReplicatedBlock};
 use vivat_shared::ids::{BlockId, WorkerId};
+use vivat_store::Retention;
 
 use crate::blocks::{BlockOutput, Blocks, NextHops, WrittenBlock};
 use crate::held::LeaderWaits;
@@ -34,6 +35,7 @@ pub(crate) struct Replicator<'t> {
     pub(crate) leader_waits: &'t LeaderWaits,
     /// This worker, which stores the first copy.
     pub(crate) worker: WorkerId,
+    pub(crate) retention: Retention,
 }
 
 /// A block that is being written.
@@ -67,7 +69,7 @@ impl Replicator<'_> {
         };
         Ok(OpenBlock {
             chosen: hops.workers.clone(),
-            output: self.blocks.write(block, bytes_max, hops),
+            output: self.blocks.write(block, bytes_max, self.retention, hops),
         })
     }
 
@@ -118,7 +120,9 @@ impl Replicator<'_> {
             .read(source, 0..summary.bytes)
             .map_err(io::Error::other)?;
         let mut input = input.with_ticket(read_ticket);
-        let mut output = self.blocks.write(summary.id, summary.bytes, hops);
+        let mut output = self
+            .blocks
+            .write(summary.id, summary.bytes, self.retention, hops);
         let written = loop {
             let Some(piece) = input.next().await.map_err(io::Error::other)? else {
                 break output.finish().await;
@@ -157,6 +161,7 @@ impl Replicator<'_> {
             block_bytes: bytes,
             avoid: avoided.map(|worker| worker.0).collect(),
             near_host: String::new(),
+            is_temporary: self.retention == Retention::Temporary,
         };
         let call =
             self.leader

@@ -7,9 +7,11 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::DatasetId;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::limits::BROADCAST_INLINE_BYTES_MAX;
+use vivat_store::Retention;
 
 use crate::attempt::broadcast::BROADCAST;
 use crate::attempt::{Attempt, Fault};
+use crate::blocks::BlockWriteError;
 use crate::datasets::{DatasetPart, PartOrder};
 
 /// Begins a part that the attempt writes into a dataset.
@@ -18,8 +20,15 @@ pub(super) fn begin_dataset_part<'p>(
     output: DatasetId,
     partition: u32,
 ) -> DatasetPart<'p> {
+    // A job that makes a named dataset needs lasting room in the end, so its stages get no other.
+    let retention = match &attempt.spec.output {
+        OutputLocation::Dataset { name: Some(_) } => Retention::Lasting,
+        OutputLocation::Dataset { name: None }
+        | OutputLocation::Directory { .. }
+        | OutputLocation::Objects { .. } => Retention::Temporary,
+    };
     DatasetPart::new(PartOrder {
-        replicator: attempt.services.replicator(attempt.grant),
+        replicator: attempt.services.replicator(attempt.grant, retention),
         stopped: &attempt.grant.stopped,
         output,
         partition,
@@ -46,6 +55,12 @@ pub(crate) fn store_broadcast(
 /// Returns the fault for a block that could not be written.
 pub(super) fn block_fault(attempt: &Attempt<'_>, what: &str, error: &io::Error) -> Fault {
     let detail = format!("a block of {what}: {error}");
+    let refusal = error
+        .get_ref()
+        .and_then(|source| source.downcast_ref::<BlockWriteError>());
+    if refusal.is_some_and(|refusal| refusal.is_full) {
+        return attempt.unless_stopped(FailureCause::DiskFull { what: detail });
+    }
     attempt.unless_stopped(FailureCause::Storage { detail })
 }
 

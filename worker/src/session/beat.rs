@@ -102,6 +102,7 @@ impl Session {
             is_full,
             free_bytes,
             blocks: usage,
+            room,
         } = space;
         // Space that is reserved for writers counts as used.
         let disk_used_bytes = usage.used.saturating_add(usage.reserved);
@@ -111,7 +112,7 @@ impl Session {
             .min(disk_used_bytes.saturating_add(free_bytes).max(1));
         let shortages = Shortages {
             disk_bytes,
-            disk_used_bytes,
+            room_bytes: room.map(|room| room.lasting_bytes),
             memory: self.shuffle.take_short_of_memory(),
         };
         let held_by = match self.limits.look(&self.attempts, shortages) {
@@ -138,6 +139,10 @@ impl Session {
             workers_need_tickets: self.blocks.needs_tickets(),
             machine: crate::system::machine_load(),
             checks: Some(checks),
+            room: room.map(|room| v1::BlockRoom {
+                lasting_bytes: room.lasting_bytes,
+                temporary_bytes: room.temporary_bytes,
+            }),
         }
     }
 

@@ -18,8 +18,8 @@ impl Limit {
     fn advice(self, budget: u64) -> String {
         match self {
             Self::Budget => format!(
-                ", and the budget is {budget} bytes; delete datasets, add workers, or raise \
-                 `--disk`"
+                ", and the budget is {budget} bytes; remove datasets (`vivat data ls`, \
+                 `vivat data rm NAME`), add workers, or raise `--disk`"
             ),
             Self::FileSystem => {
                 "; free some, or without a cluster set TMPDIR to a larger disk".to_owned()

@@ -45,7 +45,7 @@ pub use error::{Damage, Limit, StoreError, is_full};
 pub use format::{CHUNK_BYTES, FORMAT_VERSION};
 pub use open::Opened;
 pub use scrub::{ScrubDriver, ScrubStep, Scrubber, TokenBucket};
-pub use space::{FIRST_RESERVATION_BYTES, Usage};
+pub use space::{FIRST_RESERVATION_BYTES, Retention, Room, Usage};
 pub use store::reader::{BlockReader, BlockStream};
 pub use store::spills::Spills;
 pub use store::writer::{BlockWriter, Created, Finished, Received};

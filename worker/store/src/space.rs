@@ -1,18 +1,23 @@
 //! Counts how much of the disk blocks use.
 //!
 //! Space is reserved before it is written: a small block's at once, and a large one's as it grows,
-//! because most stay far below their limit. What grows must leave room for small blocks, so that it
-//! fails alone. A block counts as the size of its file, rounded up to 4 KiB.
-//! That depends only on its length, so the sum is the same after a restart.
+//! because most stay far below their limit. A block counts as the size of its file, rounded up to
+//! 4 KiB. That depends only on its length, so the sum is the same after a restart.
+//!
+//! The last part of the budget is headroom. Only small temporary blocks may use it, so that small
+//! jobs still run when datasets, spills or large stages have taken the rest. A store may be opened
+//! with its headroom taken: release 0.5.0 let datasets use it, and a budget can be lowered. Such a
+//! store has its headroom beyond the budget, until enough blocks are deleted.
 //!
 //! The file system has other users too: logs, segments, other programs. So its free space is also
 //! checked before each block. Space that is reserved but not yet written counts as used, and 1 % of
-//! the file system always stays free for writers that cannot wait.
+//! the file system stays free for writers that cannot wait.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use vivat_shared::limits::SMALL_BLOCK_BYTES;
 
 use crate::error::{Limit, StoreError};
 use crate::format;
@@ -21,10 +26,12 @@ use crate::format;
 const UNIT_BYTES: u64 = 4096;
 /// The part of the file system that blocks leave free.
 const KEPT_FREE_PERCENT: u64 = 1;
+/// Small temporary blocks leave no more than this free, like the other files of tasks.
+const KEPT_FREE_BYTES_MAX: u64 = 256 << 20;
 
 /// A block reserves at most this much before its bytes arrive.
-pub const FIRST_RESERVATION_BYTES: u64 = 2 << 20;
-/// What grows leaves this part of the budget free, and at most this many bytes.
+pub const FIRST_RESERVATION_BYTES: u64 = SMALL_BLOCK_BYTES;
+/// The headroom is this part of the budget, and at most this many bytes.
 const HEADROOM: (u64, u64) = (8, 16 << 20);
 
 /// Returns the space that a file of this size counts as.
@@ -35,6 +42,48 @@ pub(crate) fn charge(file_bytes: u64) -> u64 {
 /// Returns the space that a block of this size counts as.
 pub(crate) fn block_charge(bytes: u64) -> u64 {
     charge(format::file_bytes(bytes).unwrap_or(u64::MAX))
+}
+
+/// Returns the size of a block that surely fits into this space.
+fn fitting_block_bytes(space: u64) -> u64 {
+    let space = space / UNIT_BYTES * UNIT_BYTES;
+    let overhead = format::file_bytes(space).unwrap_or(u64::MAX) - space;
+    space.saturating_sub(overhead)
+}
+
+/// How long a block is expected to stay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Retention {
+    /// Until somebody removes it: a block of a dataset or of a log.
+    Lasting,
+    /// For about as long as its job: a block of a stage, of an upload or of a printed result.
+    Temporary,
+}
+
+impl Retention {
+    /// Returns whether a block of this size may use the headroom.
+    pub(crate) fn headroom(self, block_bytes: u64) -> Headroom {
+        match self {
+            Self::Temporary if block_bytes <= SMALL_BLOCK_BYTES => Headroom::Use,
+            Self::Temporary | Self::Lasting => Headroom::Leave,
+        }
+    }
+}
+
+/// What a reservation may do with the headroom.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Headroom {
+    Use,
+    Leave,
+}
+
+/// The bytes of further blocks that a store would take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Room {
+    /// For blocks that are lasting or large.
+    pub lasting_bytes: u64,
+    /// For small temporary blocks.
+    pub temporary_bytes: u64,
 }
 
 /// The space that blocks may use, and what they use, in bytes.
@@ -51,6 +100,8 @@ pub struct Usage {
 #[derive(Debug, Default)]
 struct Sums {
     used: u64,
+    /// The lowest value of `used` since the store was opened.
+    used_min: u64,
     reserved: u64,
     /// The part of the reserved bytes that is already written.
     written: u64,
@@ -90,10 +141,11 @@ impl Space {
         self.budget.load(Ordering::Relaxed)
     }
 
-    /// Adds a file that was found.
+    /// Adds a file that was found while the store is opened.
     pub(crate) fn add_used(&self, charge: u64) {
         let mut sums = self.sums.lock();
         sums.used = sums.used.saturating_add(charge);
+        sums.used_min = sums.used;
     }
 
     /// Subtracts a file that was deleted.
@@ -101,30 +153,50 @@ impl Space {
         let mut sums = self.sums.lock();
         debug_assert!(sums.used >= charge, "{sums:?} less {charge}");
         sums.used = sums.used.saturating_sub(charge);
+        sums.used_min = sums.used_min.min(sums.used);
     }
 
-    /// Returns the space that growing blocks and spills leave free.
-    pub(crate) fn headroom(&self) -> u64 {
+    fn headroom_bytes(&self) -> u64 {
         (self.budget() / HEADROOM.0).min(HEADROOM.1)
     }
 
-    /// Reserves space if `headroom` stays free. Returns how much more could be reserved, or an
-    /// error that says what is full.
-    pub(crate) fn reserve(&self, needed: u64, headroom: u64) -> Result<u64, StoreError> {
+    fn free_of_budget(&self, sums: &Sums, headroom: Headroom) -> u64 {
+        let (budget, headroom_bytes) = (self.budget(), self.headroom_bytes());
+        let limit = match headroom {
+            Headroom::Use => budget.max(sums.used_min.saturating_add(headroom_bytes)),
+            Headroom::Leave => budget.saturating_sub(headroom_bytes),
+        };
+        limit.saturating_sub(sums.used.saturating_add(sums.reserved))
+    }
+
+    fn free_of_disk(&self, sums: &Sums, headroom: Headroom) -> Result<u64, StoreError> {
+        let available = match headroom {
+            Headroom::Use => self.available_keeping(KEPT_FREE_BYTES_MAX)?,
+            Headroom::Leave => self.available()?.saturating_sub(self.headroom_bytes()),
+        };
+        let promised = sums.reserved.saturating_sub(sums.written);
+        Ok(available.saturating_sub(promised))
+    }
+
+    /// Returns the bytes of further blocks that would be taken.
+    pub(crate) fn room(&self, headroom: Headroom) -> Result<u64, StoreError> {
+        let sums = self.sums.lock();
+        let of_disk = self.free_of_disk(&sums, headroom)?;
+        Ok(fitting_block_bytes(
+            self.free_of_budget(&sums, headroom).min(of_disk),
+        ))
+    }
+
+    /// Reserves space. Returns how much more could be reserved, or an error that says what is full.
+    pub(crate) fn reserve(&self, needed: u64, headroom: Headroom) -> Result<u64, StoreError> {
         let mut sums = self.sums.lock();
         let left = |free: u64, limit| {
-            let free = free.saturating_sub(headroom);
             free.checked_sub(needed)
                 .ok_or_else(|| self.full(needed, free, limit))
         };
-        let taken = sums.used.saturating_add(sums.reserved);
-        let of_budget = left(self.budget().saturating_sub(taken), Limit::Budget)?;
+        let of_budget = left(self.free_of_budget(&sums, headroom), Limit::Budget)?;
         // The lock must be held here, or two writers would count the same free bytes.
-        let promised = sums.reserved.saturating_sub(sums.written);
-        let of_disk = left(
-            self.available()?.saturating_sub(promised),
-            Limit::FileSystem,
-        )?;
+        let of_disk = left(self.free_of_disk(&sums, headroom)?, Limit::FileSystem)?;
         sums.reserved += needed;
         Ok(of_budget.min(of_disk))
     }
@@ -164,11 +236,15 @@ impl Space {
 
     /// Returns the free space of the file system, less what must stay free.
     pub(crate) fn available(&self) -> Result<u64, StoreError> {
+        self.available_keeping(u64::MAX)
+    }
+
+    fn available_keeping(&self, kept_bytes_max: u64) -> Result<u64, StoreError> {
         let found = rustix::fs::statvfs(&self.root).map_err(|errno| {
             StoreError::io("ask for the free space of", &self.root)(errno.into())
         })?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         let kept_free = bytes(found.f_blocks) / 100 * KEPT_FREE_PERCENT;
-        Ok(bytes(found.f_bavail).saturating_sub(kept_free))
+        Ok(bytes(found.f_bavail).saturating_sub(kept_free.min(kept_bytes_max)))
     }
 }

@@ -25,7 +25,9 @@ use vivat_shared::ids::{BlockId, DatasetId};
 use crate::error::{Damage, StoreError};
 use crate::layout::{Layout, shard_of};
 use crate::quarantine::Quarantine;
-use crate::space::{FIRST_RESERVATION_BYTES, Space, Usage, block_charge};
+use crate::space::{
+    FIRST_RESERVATION_BYTES, Headroom, Retention, Room, Space, Usage, block_charge,
+};
 use reader::BlockReader;
 use writer::{BlockWriter, Created};
 
@@ -98,6 +100,15 @@ pub struct Store {
 }
 
 impl Store {
+    /// Starts a temporary block.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::create_as`].
+    pub fn create(&self, id: BlockId, bytes_max: u64) -> Result<Created, StoreError> {
+        self.create_as(id, bytes_max, Retention::Temporary)
+    }
+
     /// Starts a block of at most `bytes_max` bytes, or returns the existing one. Two senders may
     /// write the same block at the same time. The first to finish wins, and the other learns that
     /// the same bytes are stored. So a sender can start again after a broken connection, without
@@ -106,14 +117,24 @@ impl Store {
     /// # Errors
     ///
     /// Returns [`StoreError::Full`], [`StoreError::Stopped`] or an error of the operating system.
-    pub fn create(&self, id: BlockId, bytes_max: u64) -> Result<Created, StoreError> {
+    pub fn create_as(
+        &self,
+        id: BlockId,
+        bytes_max: u64,
+        retention: Retention,
+    ) -> Result<Created, StoreError> {
         if let Some(here) = self.summary(id) {
             return Ok(Created::Already(here));
         }
         self.check_running()?;
-        let charge = block_charge(bytes_max.min(FIRST_RESERVATION_BYTES));
-        self.reserve(charge, 0)?;
-        BlockWriter::begin(self.clone(), id, bytes_max, charge).map(Created::Writer)
+        let first_bytes = match retention {
+            // Most of these stay small, and the blocks of all slots must fit into the headroom.
+            Retention::Temporary if bytes_max > FIRST_RESERVATION_BYTES => 0,
+            Retention::Temporary | Retention::Lasting => bytes_max.min(FIRST_RESERVATION_BYTES),
+        };
+        let charge = block_charge(first_bytes);
+        self.reserve(charge, retention.headroom(first_bytes))?;
+        BlockWriter::begin(self.clone(), id, bytes_max, retention, charge).map(Created::Writer)
     }
 
     /// Returns the size and checksum of a block, if it is here.
@@ -215,6 +236,21 @@ impl Store {
         self.inner.space.usage()
     }
 
+    /// Returns how much more the budget and the file system take.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error of the operating system.
+    pub fn room(&self) -> Result<Room, StoreError> {
+        if self.is_stopped() {
+            return Ok(Room::default());
+        }
+        Ok(Room {
+            lasting_bytes: self.inner.space.room(Headroom::Leave)?,
+            temporary_bytes: self.inner.space.room(Headroom::Use)?,
+        })
+    }
+
     /// Changes the budget. If blocks take more already, new ones are refused, but none is deleted.
     pub fn set_budget(&self, bytes: u64) {
         self.inner.space.set_budget(bytes);
@@ -312,7 +348,7 @@ impl Store {
     }
 
     /// Reserves space. Deletes the damaged files that were moved aside if they are in the way.
-    fn reserve(&self, charge: u64, headroom: u64) -> Result<u64, StoreError> {
+    fn reserve(&self, charge: u64, headroom: Headroom) -> Result<u64, StoreError> {
         let space = &self.inner.space;
         match space.reserve(charge, headroom) {
             Err(StoreError::Full { .. }) if self.lock_aside().clear(space) => {

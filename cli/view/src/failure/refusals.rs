@@ -27,7 +27,8 @@ const JOIN_AS_CLIENT: &str = "`vivat cluster join TOKEN`, with an admin's token 
 
 /// What to do if no worker takes a block.
 const NO_ROOM: &str = "`vivat node list -o wide` shows the workers and how full their disks are. \
-    Add workers, raise their --disk, or remove datasets; nothing of an unfinished one is kept";
+    Add workers, raise their --disk, or remove datasets: `vivat data ls`, `vivat data rm NAME`. \
+    Nothing of an unfinished one is kept";
 
 impl From<IdentityError> for Failure {
     fn from(error: IdentityError) -> Self {

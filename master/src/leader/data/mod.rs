@@ -21,8 +21,11 @@ use tokio::time::Instant;
 use vivat_core::State;
 use vivat_core::command::DataCommand;
 use vivat_core::placement::{self, CopyOrder, DiskView, PlacementRequest};
-use vivat_shared::dataset::Holder;
+use vivat_core::state::Lifetime;
+use vivat_proto::v1;
+use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, Holder};
 use vivat_shared::ids::{BlockId, DatasetId, WorkerId};
+use vivat_shared::limits::SMALL_BLOCK_BYTES;
 use vivat_shared::view::WorkerLimit;
 
 use super::{Leader, LeaderError};
@@ -44,12 +47,32 @@ const PAUSE: Duration = Duration::from_millis(100);
 const PAGE_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// What a worker reported about its disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct DiskFigures {
     /// Bytes that blocks may use.
     pub bytes: u64,
     /// Bytes that blocks use now.
     pub used: u64,
+    /// Bytes that are left for blocks that are lasting or large.
+    pub lasting_room: u64,
+    /// Bytes that are left for small temporary blocks.
+    pub temporary_room: u64,
+}
+
+impl From<&v1::HeartbeatRequest> for DiskFigures {
+    fn from(heartbeat: &v1::HeartbeatRequest) -> Self {
+        // Workers of release 0.5.0 tell no room, and take small blocks up to their limit.
+        let free = heartbeat
+            .disk_bytes
+            .saturating_sub(heartbeat.disk_used_bytes);
+        let room = heartbeat.room.as_ref();
+        Self {
+            bytes: heartbeat.disk_bytes,
+            used: heartbeat.disk_used_bytes,
+            lasting_room: room.map_or(free, |room| room.lasting_bytes),
+            temporary_room: room.map_or(free, |room| room.temporary_bytes),
+        }
+    }
 }
 
 /// The leader's soft state about datasets.
@@ -98,6 +121,8 @@ pub struct PlaceRequest {
     pub avoid: BTreeSet<WorkerId>,
     /// The host identity of the caller.
     pub near_host: String,
+    /// True if small blocks may use the headroom of full workers.
+    pub is_temporary: bool,
 }
 
 impl DatasetTracker {
@@ -168,8 +193,9 @@ impl Leader {
     pub fn note_disk(&self, worker: WorkerId, figures: DiskFigures) {
         let mut seen = self.data.seen();
         let before = seen.disks.insert(worker, figures);
-        // A worker that reports for the first time may take copies that had no room before.
-        if before.is_none() {
+        // A new worker, or one that was full, may take copies that had no room before.
+        let room_wanted = figures.lasting_room.min(BLOCK_BYTES_DEFAULT);
+        if before.is_none_or(|before| before.lasting_room < room_wanted) {
             seen.dirty = true;
         }
     }
@@ -237,6 +263,25 @@ impl Leader {
         })
     }
 
+    /// Returns true if a client stores a dataset only for its job.
+    #[must_use]
+    pub fn is_upload(&self, dataset: DatasetId) -> bool {
+        self.raft.read(|state| {
+            let known = state.directory().get(dataset);
+            known.is_some_and(|known| known.lifetime == Lifetime::Upload)
+        })
+    }
+
+    /// Returns the connected workers that have hardly any room for datasets, and what limits each.
+    #[must_use]
+    pub fn full_workers(&self) -> BTreeMap<WorkerId, WorkerLimit> {
+        let mut full = self.limits();
+        full.retain(|_, limit| matches!(limit, WorkerLimit::Disk | WorkerLimit::FullDisk));
+        self.raft
+            .read(|state| full.retain(|worker, _| holder(state, *worker).is_some()));
+        full
+    }
+
     /// Returns pipelines for the next blocks of a dataset, best first. If there are fewer workers
     /// than replicas, pipelines are shorter, but each has at least one worker.
     pub fn place(&self, request: &PlaceRequest) -> Vec<Vec<Holder>> {
@@ -244,7 +289,12 @@ impl Leader {
         let (view, turn) = {
             let mut seen = self.data.seen();
             seen.turn += 1;
-            (seen.view(), seen.turn)
+            let view = if request.is_temporary && request.block_bytes <= SMALL_BLOCK_BYTES {
+                seen.view_by(|figures| figures.temporary_room)
+            } else {
+                seen.view()
+            };
+            (view, seen.turn)
         };
         let request = PlacementRequest {
             count: request.count,
@@ -307,8 +357,12 @@ impl Leader {
 }
 
 impl Seen {
+    /// Returns the room for datasets and repairs.
     fn view(&self) -> DiskView {
-        let free = |figures: &DiskFigures| figures.bytes.saturating_sub(figures.used);
+        self.view_by(|figures| figures.lasting_room)
+    }
+
+    fn view_by(&self, free: impl Fn(&DiskFigures) -> u64) -> DiskView {
         DiskView {
             free: self
                 .disks

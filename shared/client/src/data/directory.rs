@@ -156,6 +156,7 @@ pub(crate) struct Placed {
     pub(crate) copy_tickets: HashMap<WorkerId, Bytes>,
     /// Each worker's ticket for forwarding blocks to the next hop.
     pub(crate) write_tickets: HashMap<WorkerId, Bytes>,
+    pub(crate) is_temporary: bool,
 }
 
 /// A request for pipelines.
@@ -225,6 +226,7 @@ impl LeaderClient {
             ticket: answer.ticket,
             copy_tickets,
             write_tickets,
+            is_temporary: answer.is_temporary,
         })
     }
 

@@ -43,6 +43,7 @@ struct Known {
     write_tickets: HashMap<WorkerId, Bytes>,
     /// The leader's refusal, if it last found no worker with room for a block.
     no_room: Option<Box<Status>>,
+    is_temporary: bool,
 }
 
 /// The tickets with which a client lets a worker copy a block.
@@ -133,6 +134,11 @@ impl Placer {
         self.known.lock().ticket.clone()
     }
 
+    /// Returns true if the leader has said that the dataset is an upload.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.known.lock().is_temporary
+    }
+
     /// Returns the tickets with which this worker copies a block of the dataset.
     pub(crate) fn copy_tickets(&self, worker: WorkerId) -> CopyTickets {
         let known = self.known.lock();
@@ -177,6 +183,7 @@ impl Placer {
             Ok(placed) => {
                 let mut known = self.known.lock();
                 known.no_room = None;
+                known.is_temporary = placed.is_temporary;
                 known.ticket = placed.ticket;
                 known.copy_tickets.extend(placed.copy_tickets);
                 known.write_tickets.extend(placed.write_tickets);

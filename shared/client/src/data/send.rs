@@ -447,6 +447,7 @@ impl Shared {
             ticket: self.placer.ticket(),
             ticket_owner: String::new(),
             next_tickets: self.placer.write_tickets(hops),
+            is_temporary: self.placer.is_temporary(),
         });
         let finish = Part::Finish(v1::FinishBlock {
             bytes: summary.bytes,

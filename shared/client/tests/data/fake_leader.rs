@@ -143,6 +143,7 @@ impl DataService for DirectoryPart {
         let pipelines = pipelines.collect();
         Ok(Response::new(PlaceBlocksResponse {
             read_ticket: Bytes::new(),
+            is_temporary: false,
             pipelines,
             ticket: Bytes::new(),
         }))

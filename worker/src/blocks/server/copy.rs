@@ -8,7 +8,7 @@ use vivat_proto::v1;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::caller::Caller;
 use vivat_shared::dataset::{BlockSummary, Holder};
-use vivat_store::StoreError;
+use vivat_store::{Retention, StoreError};
 
 use super::{BlockServer, check_disk, own};
 use crate::blocks::error::{keep_status, store_status};
@@ -44,6 +44,8 @@ impl BlockServer {
         let order = WriteRequest {
             block: block.id,
             bytes_max: block.bytes,
+            // Repairs would fill the headroom of all workers as soon as one is lost.
+            retention: Retention::Lasting,
             next: Vec::new(),
             ticket: ShownTicket::default(),
             next_tickets: Vec::new(),

@@ -11,6 +11,7 @@ use vivat_shared::caller::Caller;
 use vivat_shared::dataset::Holder;
 use vivat_shared::ids::WorkerId;
 use vivat_shared::limits::REPLICAS_MAX;
+use vivat_store::Retention;
 
 use super::{BlockServer, WRITE_SORTS, check_disk, own};
 use crate::blocks::error::{failed_hops, keep_status};
@@ -76,6 +77,11 @@ impl BlockServer {
         Ok(WriteRequest {
             block: required(begin.block, "block")?.into(),
             bytes_max: begin.bytes_max,
+            retention: if begin.is_temporary {
+                Retention::Temporary
+            } else {
+                Retention::Lasting
+            },
             next,
             ticket: ShownTicket {
                 ticket: begin.ticket,

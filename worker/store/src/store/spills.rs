@@ -2,6 +2,7 @@
 
 use super::Store;
 use crate::error::StoreError;
+use crate::space::Headroom;
 
 /// The space that some spills take. It is free again when this is dropped.
 #[derive(Debug)]
@@ -28,7 +29,7 @@ impl Spills {
             bytes.saturating_sub(self.bytes),
             self.bytes.saturating_sub(bytes),
         );
-        let room = self.store.reserve(added, space.headroom())?;
+        let room = self.store.reserve(added, Headroom::Leave)?;
         space.add_written(added);
         space.settle(removed, removed, 0);
         self.bytes = bytes;

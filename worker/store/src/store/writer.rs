@@ -11,7 +11,7 @@ use super::{Entry, Shard, Store};
 use crate::error::{StoreError, is_full};
 use crate::format::{self, CHUNK_BYTES, Footer};
 use crate::layout::shard_of;
-use crate::space::block_charge;
+use crate::space::{Retention, block_charge};
 
 /// The result of [`Store::create`].
 #[derive(Debug)]
@@ -47,6 +47,7 @@ pub struct BlockWriter {
     store: Store,
     id: BlockId,
     bytes_max: u64,
+    retention: Retention,
     reserved: u64,
     path: PathBuf,
     /// `None` after a failure, which has deleted the file.
@@ -66,6 +67,7 @@ impl BlockWriter {
         store: Store,
         id: BlockId,
         bytes_max: u64,
+        retention: Retention,
         reserved: u64,
     ) -> Result<Self, StoreError> {
         let path = store.inner.layout.new_file(store.next_number());
@@ -77,6 +79,7 @@ impl BlockWriter {
             store,
             id,
             bytes_max,
+            retention,
             reserved,
             path,
             file: None,
@@ -168,7 +171,7 @@ impl BlockWriter {
         let lacking = block_charge(bytes).saturating_sub(self.reserved);
         if lacking > 0 {
             self.store
-                .reserve(lacking, self.store.inner.space.headroom())?;
+                .reserve(lacking, self.retention.headroom(bytes))?;
             self.reserved += lacking;
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use vivat_store::{Created, Limit, Store, StoreError};
+use vivat_store::{Created, Limit, Retention, Store, StoreError};
 use vivat_testkit::lossy_fs::{Fault, LossyFs};
 
 use super::{BUDGET, content, files, get, id, put, writer};
@@ -88,6 +88,51 @@ fn lowered_budget_keeps_what_is_here_and_takes_nothing() {
         store.create(id(2), 0),
         Err(StoreError::Full { free: 0, .. })
     ));
+}
+
+/// Returns true if a block of this size could begin.
+fn takes(store: &Store, bytes: u64, retention: Retention) -> bool {
+    store.create_as(id(99), bytes, retention).is_ok()
+}
+
+#[test]
+fn only_small_temporary_blocks_use_the_headroom() {
+    let root = tempfile::tempdir().unwrap();
+    let store = Store::open(root.path(), 32 << 20).unwrap().store;
+    let held: Vec<_> = (0..13)
+        .map(|index| writer(&store, index, 2 << 20))
+        .collect();
+    let room = store.room().unwrap().lasting_bytes;
+    assert!(!takes(&store, room + 1, Retention::Lasting));
+    let last = store.create_as(id(13), room, Retention::Lasting).unwrap();
+    assert_eq!(store.usage().reserved, 28 << 20);
+    assert!(!takes(&store, 1, Retention::Lasting));
+
+    // Blocks of unknown size take only what they have received.
+    let mut stages: Vec<_> = (20..30)
+        .map(|index| writer(&store, index, 64 << 20))
+        .collect();
+    stages[0].write(&vec![0; 2 << 20]).unwrap();
+    let refused = stages[0].write(&[0; 5_000]);
+    assert!(matches!(refused, Err(StoreError::Full { .. })));
+    drop((held, last));
+    assert!(takes(&store, 1, Retention::Lasting));
+}
+
+#[test]
+fn store_that_is_opened_full_has_headroom_beyond_its_budget_until_blocks_are_deleted() {
+    let root = tempfile::tempdir().unwrap();
+    let whole = content(1, 32_000);
+    put(&Store::open(root.path(), BUDGET).unwrap().store, 1, &whole);
+    let store = Store::open(root.path(), 8 * UNIT).unwrap().store;
+    assert_eq!(store.usage().used, 8 * UNIT);
+    assert!(!takes(&store, 1, Retention::Lasting));
+    put(&store, 2, b"a stage");
+    assert!(!takes(&store, 1, Retention::Temporary));
+
+    store.delete(&[id(1), id(2)]).unwrap();
+    put(&store, 3, &whole);
+    assert!(!takes(&store, 1, Retention::Temporary));
 }
 
 const DISK: u64 = 8 << 20;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use vivat_shared::ids::WorkerId;
+use vivat_store::Retention;
 use vivat_worker::blocks::BlockOutput;
 
 use super::rig::{LARGE, PIECE_BYTES, Rig, content, eventually, id, summary, within};
@@ -20,7 +21,7 @@ async fn block_is_written_here_and_on_the_hops_given() {
         let content = content(bytes);
         let hops = vec![rig.hop(2), rig.hop(3)];
         let blocks = rig.worker(1).blocks();
-        let mut output = blocks.write(id(index), bytes as u64, hops);
+        let mut output = blocks.write(id(index), bytes as u64, Retention::Lasting, hops);
         write(&mut output, &content).await;
         assert_eq!(output.bytes(), bytes as u64);
         let written = within(output.finish()).await.unwrap();
@@ -42,14 +43,19 @@ async fn block_that_fails_on_some_hops_is_written_and_says_where_not() {
     let content = content(LARGE);
     let nobody = rig.hop_at(9, "127.0.0.1:1");
     let blocks = rig.worker(1).blocks();
-    let mut output = blocks.write(id(1), LARGE as u64, vec![rig.hop(2), nobody.clone()]);
+    let mut output = blocks.write(
+        id(1),
+        LARGE as u64,
+        Retention::Lasting,
+        vec![rig.hop(2), nobody.clone()],
+    );
     write(&mut output, &content).await;
     let written = within(output.finish()).await.unwrap();
     assert_eq!(written.block.workers, [WorkerId(2)]);
     let failed: Vec<u32> = written.failed.iter().map(|hop| hop.worker.0).collect();
     assert_eq!(failed, [1, 9]);
 
-    let mut output = blocks.write(id(2), LARGE as u64, vec![nobody]);
+    let mut output = blocks.write(id(2), LARGE as u64, Retention::Lasting, vec![nobody]);
     let mut result = Ok(());
     for piece in content.chunks(PIECE_BYTES) {
         result = within(output.write(Bytes::copy_from_slice(piece))).await;
@@ -67,7 +73,7 @@ async fn block_that_fails_on_some_hops_is_written_and_says_where_not() {
 async fn block_that_is_dropped_before_its_end_leaves_nothing() {
     let rig = Rig::start(2).await;
     let blocks = rig.worker(1).blocks();
-    let mut output = blocks.write(id(1), LARGE as u64, vec![rig.hop(2)]);
+    let mut output = blocks.write(id(1), LARGE as u64, Retention::Lasting, vec![rig.hop(2)]);
     write(&mut output, &content(LARGE / 2)).await;
     let second = rig.worker(2).blocks().store().clone();
     eventually("the hop is writing", || second.usage().reserved > 0).await;

@@ -126,6 +126,7 @@ impl Rig {
             ticket: Bytes::new(),
             ticket_owner: String::new(),
             next_tickets: Vec::new(),
+            is_temporary: false,
         };
         writing.send(Part::Begin(begin)).await;
         writing
