@@ -14,7 +14,7 @@ use vivat_view::failure::{Failure, exit};
 use vivat_view::node::{Node, held};
 use vivat_view::quantity::{ByteSize, TimeSpan};
 use vivat_view::worker_names::{IDENTITY_PREFIX, find, label_of, namesake};
-use vivat_view::{format, health};
+use vivat_view::{disks, format, health};
 
 use crate::app::App;
 use crate::app::table::{Column, facts, number, or_dash, state, text};
@@ -307,6 +307,7 @@ fn disk(node: &NodeView) -> String {
     match all {
         0 => String::new(),
         _ if all <= used.max(1) => format!("{}, full", ByteSize(used)),
+        _ if disks::is_full(node) => format!("{} of {}, full", ByteSize(used), ByteSize(all)),
         _ => format!("{} of {}", ByteSize(used), ByteSize(all)),
     }
 }

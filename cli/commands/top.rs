@@ -10,6 +10,7 @@ use vivat_client::{ClientOptions, ClusterView, JobPage, LeaderClient, NodeView};
 use vivat_shared::shown::{shown, thousands};
 use vivat_shared::view::JobView;
 use vivat_view::cluster::{Cluster, running_first, status, why_no_leader};
+use vivat_view::disks::FullDisks;
 use vivat_view::failure::Failure;
 use vivat_view::job::Job;
 use vivat_view::node::Node;
@@ -67,8 +68,10 @@ async fn once(app: &App, client: &LeaderClient, jobs: u32) -> Result<(), Failure
     if app.print.is_json() {
         let names = worker_names::from_nodes(&look.nodes);
         let jobs = look.jobs.jobs.iter().map(|job| Job::new(job, &names));
+        let mut cluster = serde_json::json!(Cluster::new(&look.cluster));
+        look.disks.add_to(&mut cluster);
         return app.json(&serde_json::json!({
-            "cluster": Cluster::new(&look.cluster),
+            "cluster": cluster,
             "nodes": look.nodes.iter().map(Node::new).collect::<Vec<_>>(),
             "jobs": jobs.collect::<Vec<_>>(),
         }));
@@ -81,6 +84,7 @@ struct Frame {
     cluster: ClusterView,
     nodes: Vec<NodeView>,
     jobs: JobPage,
+    disks: FullDisks,
 }
 
 impl Frame {
@@ -115,10 +119,13 @@ impl Frame {
                 node.worker.worker_id,
             )
         });
+        let listed = cluster.leader_seat.is_some().then_some(nodes.as_slice());
+        let disks = FullDisks::fetch(client, listed).await;
         Ok(Self {
             cluster,
             nodes,
             jobs: jobs?,
+            disks,
         })
     }
 
@@ -140,6 +147,9 @@ impl Frame {
         ));
         let Cluster { workers, jobs, .. } = Cluster::new(cluster);
         line(format!("workers {workers}   jobs {jobs}"));
+        for remark in self.disks.lines() {
+            line(format!("disk: {}", shown(&remark)));
+        }
         line(String::new());
         if cluster.leader_seat.is_none() {
             line("only a leader knows the workers and jobs".to_owned());

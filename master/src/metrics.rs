@@ -56,6 +56,8 @@ pub(crate) struct Snapshot {
     pub(crate) workers: Vec<(&'static str, u64)>,
     /// The workers that have a record of their health; empty if this replica doesn't lead.
     pub(crate) unhealthy: Vec<(WorkerId, Health)>,
+    /// Workers with hardly any room for datasets; 0 if this replica doesn't lead.
+    pub(crate) workers_full: u64,
     /// Jobs by state.
     pub(crate) jobs: Vec<(&'static str, u64)>,
     /// Schedules and their runs. A replica that doesn't lead has only the runs.
@@ -335,6 +337,8 @@ impl Snapshot {
         });
         let help = "1 for each connected worker with a fault, on the leader";
         registry.register("workers_unhealthy", help, gauges(unhealthy));
+        let help = "Connected workers with hardly any room for datasets, on the leader";
+        registry.register("workers_full", help, ConstGauge::new(self.workers_full));
         let cluster = gauges([(vec![("cluster", self.cluster.clone())], 1_u64)]);
         let help = "Always 1; the label has the cluster's id";
         registry.register("cluster_info", help, cluster);

@@ -47,6 +47,7 @@ mod faults_points_master;
 mod faults_restart;
 mod floods;
 mod following;
+mod full_workers;
 mod goes_on;
 mod half_broken;
 mod harness;

@@ -20,6 +20,7 @@ use vivat_shared::keys::KeyUsage;
 use vivat_view::cluster::{
     Cluster, level, not_stored, status, unstored, why_no_leader, why_not_following,
 };
+use vivat_view::disks::FullDisks;
 use vivat_view::failure::Failure;
 use vivat_view::health::{unhealthy, workers_if_quick};
 
@@ -66,26 +67,7 @@ pub async fn cluster(app: &App, command: ClusterCommand) -> Result<(), Failure> 
             let answer = control_socket::ask(&dir, Question::StepDown).await?;
             app.data(&format!("{answer}\n"))
         }
-        ClusterCommand::Status => {
-            let client = app.client()?;
-            let view = status(&client).await?;
-            // Skip the other calls for scripts: they poll often, also during elections, and the
-            // metrics have the same data.
-            if app.print.is_json() {
-                return print_status(app, &view, &[], &cut_keys(&client, &view).await);
-            }
-            let (nodes, unstored, keys) = tokio::join!(
-                workers_if_quick(&client, &view),
-                unstored(&client, &view),
-                cut_keys(&client, &view)
-            );
-            print_status(app, &view, nodes.as_deref().unwrap_or_default(), &keys)?;
-            note_unknown_health(app, &view, nodes.as_deref());
-            if let Some(jobs) = unstored {
-                app.note(&not_stored(&jobs));
-            }
-            Ok(())
-        }
+        ClusterCommand::Status => show_status(app).await,
         ClusterCommand::Members => {
             let view = view(app).await?;
             members(app, &view)
@@ -114,24 +96,57 @@ pub async fn cluster(app: &App, command: ClusterCommand) -> Result<(), Failure> 
     }
 }
 
+async fn show_status(app: &App) -> Result<(), Failure> {
+    let client = app.client()?;
+    let view = status(&client).await?;
+    // Scripts poll often, also during elections, so they get fewer calls and a shorter wait.
+    if app.print.is_json() {
+        let (nodes, keys) = tokio::join!(
+            ask_briefly(&view, client.list_workers_briefly()),
+            cut_keys(&client, &view)
+        );
+        let disks = FullDisks::fetch(&client, nodes.as_deref()).await;
+        return print_status(app, &view, &[], &keys, &disks);
+    }
+    let (nodes, unstored, keys) = tokio::join!(
+        workers_if_quick(&client, &view),
+        unstored(&client, &view),
+        cut_keys(&client, &view)
+    );
+    let nodes = nodes.as_deref();
+    let disks = FullDisks::fetch(&client, nodes).await;
+    print_status(app, &view, nodes.unwrap_or_default(), &keys, &disks)?;
+    note_unknown_health(app, &view, nodes);
+    if let Some(jobs) = unstored {
+        app.note(&not_stored(&jobs));
+    }
+    Ok(())
+}
+
 async fn view(app: &App) -> Result<ClusterView, Failure> {
     status(&app.client()?).await
 }
 
 /// Returns the owners whose keys are dropped early, if a leader tells them soon.
 async fn cut_keys(client: &LeaderClient, view: &ClusterView) -> Vec<KeyUsage> {
+    let mut owners = ask_briefly(view, client.key_usage())
+        .await
+        .unwrap_or_default();
+    owners.retain(|owner| owner.is_cut_short);
+    owners
+}
+
+/// Returns the answer to a call, if there is a leader and it answers soon.
+async fn ask_briefly<T, E>(
+    view: &ClusterView,
+    call: impl Future<Output = Result<T, E>>,
+) -> Option<T> {
     const WAIT_MAX: Duration = Duration::from_millis(500);
     let leads = |master: &MasterView| master.reachable && Some(master.seat) == view.leader_seat;
     if !view.masters.iter().any(leads) {
-        return Vec::new();
+        return None;
     }
-    match tokio::time::timeout(WAIT_MAX, client.key_usage()).await {
-        Ok(Ok(owners)) => owners
-            .into_iter()
-            .filter(|owner| owner.is_cut_short)
-            .collect(),
-        Ok(Err(_)) | Err(_) => Vec::new(),
-    }
+    tokio::time::timeout(WAIT_MAX, call).await.ok()?.ok()
 }
 
 fn print_status(
@@ -139,6 +154,7 @@ fn print_status(
     view: &ClusterView,
     nodes: &[NodeView],
     cut_keys: &[KeyUsage],
+    disks: &FullDisks,
 ) -> Result<(), Failure> {
     let own = app
         .identity
@@ -165,6 +181,8 @@ fn print_status(
     for worker in unhealthy(nodes) {
         lines.push(("health", worker.text));
     }
+    lines.extend(disks.lines().into_iter().map(|line| ("disk", line)));
+    disks.add_to(&mut json);
     lines.push(("jobs", cluster.jobs.to_string()));
     lines.extend(
         cut_keys

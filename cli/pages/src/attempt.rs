@@ -171,7 +171,8 @@ async fn without_log(site: &Site, attempt: AttemptId) -> Result<Option<Page>, Fa
             p { a href={ "/jobs/" (job) } { (job) } }
             p {
                 "It has no log. A log is kept if an attempt writes to its standard error and ends "
-                "by itself, for the first " (LOGS_OF_OTHERS_MAX) " such attempts of a job."
+                "by itself, for the first " (LOGS_OF_OTHERS_MAX) " such attempts of a job. "
+                "Workers whose disks are full keep none."
             }
         },
         // Its log may arrive with its report.

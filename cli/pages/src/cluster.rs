@@ -63,6 +63,7 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
         is_live: true,
         json: Box::new(move || {
             let mut json = json!(Cluster::new(&view));
+            overview.disks.add_to(&mut json);
             json["nodes"] = nodes.iter().map(|it| json!(Node::new(it))).collect();
             json
         }),

@@ -4,8 +4,9 @@ use maud::{Markup, html};
 use vivat_client::{ClusterView, NodeView, Usage};
 use vivat_shared::schedule::ScheduleView;
 use vivat_shared::shown::thousands;
-use vivat_shared::view::{JobState, JobView, WaitReason, WorkerLimit, WorkerState};
+use vivat_shared::view::{JobState, JobView, WaitReason, WorkerState};
 use vivat_view::cluster::{newest_jobs, not_stored, running_first, why_no_leader};
+use vivat_view::disks::FullDisks;
 use vivat_view::format::{self, now_ms};
 use vivat_view::progress::{Position, WHOLE, pace, share};
 use vivat_view::quantity::counted;
@@ -26,6 +27,7 @@ const RECENT_MS: u64 = 3_600_000;
 pub struct Overview {
     jobs: Vec<JobView>,
     usage: Usage,
+    pub disks: FullDisks,
     /// Each with the address of its page.
     problems: Vec<(String, String)>,
 }
@@ -49,6 +51,12 @@ impl Overview {
         );
         overview.usage = usage.unwrap_or_default();
         overview.check_members(view, nodes);
+        let is_listed = !nodes.is_empty() || view.workers_live == 0;
+        overview.disks = FullDisks::fetch(client, is_listed.then_some(nodes)).await;
+        let full = overview.disks.lines().join("; ");
+        if !full.is_empty() {
+            overview.note("/data", format!("There is {full}"));
+        }
         let (Ok(jobs), Ok(failed), Ok(partial), Ok(held_up), Ok(datasets)) =
             (jobs, failed, partial, held_up, datasets)
         else {
@@ -216,9 +224,6 @@ fn worker_problem(node: &NodeView) -> Option<String> {
     match node.worker.state {
         WorkerState::Lost if node.lost_for_ms? < RECENT_MS => {
             Some(format!("was lost {}", format::loss(node)?))
-        }
-        WorkerState::Live if node.held_by == Some(WorkerLimit::FullDisk) => {
-            Some("has a full disk".to_owned())
         }
         WorkerState::Live | WorkerState::Draining | WorkerState::Lost | WorkerState::Stopped => {
             None

@@ -13,6 +13,7 @@ pub mod compat;
 pub mod curve;
 pub mod data;
 pub mod details;
+pub mod disks;
 pub mod failed_inputs;
 pub mod failure;
 pub mod format;

@@ -183,6 +183,7 @@ async fn render(
         stragglers: running.raft.stragglers(),
         workers,
         unhealthy,
+        workers_full: leader.as_ref().map_or(0, |leader| leader.full_workers()),
         jobs,
     };
     match probe.metrics.render(&snapshot) {

@@ -56,6 +56,12 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: "{{ $labels.worker }} of {{ $labels.namespace }} is connected, but not healthy ({{ $labels.cause }}). `vivat node show {{ $labels.worker }}` says why."
+        - alert: VivatWorkerFull
+          expr: max by (cluster, namespace) (vivat_master_workers_full) > 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: A worker has little or no room for datasets. `vivat cluster status` names it and the largest owners.
         - alert: VivatNoWorkers
           expr: >-
             max by (cluster, namespace) (vivat_master_workers{state="live"}) == 0

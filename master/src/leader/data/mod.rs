@@ -272,14 +272,14 @@ impl Leader {
         })
     }
 
-    /// Returns the connected workers that have hardly any room for datasets, and what limits each.
+    /// Counts the connected workers that have hardly any room for datasets.
     #[must_use]
-    pub fn full_workers(&self) -> BTreeMap<WorkerId, WorkerLimit> {
-        let mut full = self.limits();
-        full.retain(|_, limit| matches!(limit, WorkerLimit::Disk | WorkerLimit::FullDisk));
+    pub fn full_workers(&self) -> u64 {
+        let mut full = self.held_by(WorkerLimit::Disk);
+        full.extend(self.held_by(WorkerLimit::FullDisk));
         self.raft
-            .read(|state| full.retain(|worker, _| holder(state, *worker).is_some()));
-        full
+            .read(|state| full.retain(|worker| holder(state, *worker).is_some()));
+        full.len() as u64
     }
 
     /// Returns pipelines for the next blocks of a dataset, best first. If there are fewer workers
