@@ -31,6 +31,7 @@ use vivat_shared::secrets::Announcement;
 use vivat_shared::size_code::SizeCode;
 use vivat_shared::submission::Submission;
 
+use crate::leaving::LeaveRequest;
 use crate::level::Level;
 
 pub use admission::{AdmissionCommand, JoinProof, Party, Verifier};
@@ -330,6 +331,8 @@ pub enum Command {
     },
     /// Changes the limits of an owner, or the default. Since [`Level::V0_6`].
     SetLimits(LimitChange),
+    /// Drains or removes a worker that asks for it. Since [`Level::V0_6`].
+    LeaveCluster(LeaveRequest),
 }
 
 /// Assigns a task to a worker.

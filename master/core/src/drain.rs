@@ -121,15 +121,16 @@ pub fn may_go(state: &State, worker: WorkerEpoch) -> bool {
     known.is_some_and(Worker::is_draining) && left(state, worker).is_nothing()
 }
 
-fn blocks(state: &State, worker: WorkerId) -> u64 {
-    let only = |workers: &[WorkerId]| {
-        let others: Vec<WorkerId> = workers
+/// Returns true if a worker is among the holders of a block, and none of the others stays.
+pub(crate) fn has_last_copy(state: &State, worker: WorkerId, holders: &[WorkerId]) -> bool {
+    holders.contains(&worker)
+        && holders
             .iter()
-            .copied()
-            .filter(|holder| *holder != worker)
-            .collect();
-        others.len() < workers.len() && lasting_holders(state, &others) == 0
-    };
+            .all(|holder| *holder == worker || lasting_holders(state, &[*holder]) == 0)
+}
+
+fn blocks(state: &State, worker: WorkerId) -> u64 {
+    let only = |holders: &[WorkerId]| has_last_copy(state, worker, holders);
     let in_datasets = state
         .directory()
         .iter()

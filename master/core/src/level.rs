@@ -51,6 +51,7 @@
 //! | 5 | 0.6.0 | a key may have a request, and then outlives its job |
 //! | 5 | 0.6.0 | schedules; a job that holds up a run notifies before its end |
 //! | 5 | 0.6.0 | limits on owners' slots and stored bytes |
+//! | 5 | 0.6.0 | a worker may leave the list by itself; its name keeps its credit |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

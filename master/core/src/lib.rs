@@ -14,6 +14,7 @@ pub mod duties;
 pub mod health;
 pub mod invariants;
 pub mod keys;
+pub mod leaving;
 pub mod level;
 pub mod limits;
 pub mod placement;

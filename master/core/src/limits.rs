@@ -17,6 +17,8 @@ pub const SPEC_BYTES_MAX: u64 = 256 * 1024 * 1024;
 pub const WORKERS_LIVE_MAX: usize = 10_000;
 /// Lost workers that are remembered, so that one that returns keeps its id.
 pub const WORKERS_LOST_MAX: usize = 1_000;
+/// Names of workers that have left, whose credit is kept. They are a part of [`MEMBERS_MAX`].
+pub const VACANT_NAMES_MAX: usize = 10_000;
 /// Bytes of what a worker reports about itself: uid, address and labels.
 pub const WORKER_INFO_BYTES_MAX: usize = 16 * 1024;
 /// Bytes of the reason why a worker was expired.

@@ -5,6 +5,7 @@ mod constant_load;
 mod demand;
 mod kept_stages;
 mod keys;
+mod leaving;
 mod limits;
 mod million;
 mod model;

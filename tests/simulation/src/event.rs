@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_core::command::{DatasetSeal, HeldSegments, Rejection, WorkerInfo};
+use vivat_core::leaving::LeaveRequest;
 use vivat_core::placement::CopyOrder;
 use vivat_shared::attempt::{Assignment, FetchFailure, Outcome, PlanChunk, SegmentLocation};
 use vivat_shared::dataset::{BlockSummary, DatasetSpec, ReplicatedBlock};
@@ -102,6 +103,7 @@ pub enum Request {
     Status {
         job: JobId,
     },
+    Leave(LeaveRequest),
     Drain {
         worker: WorkerId,
         draining: bool,

@@ -41,6 +41,7 @@ vivat_testkit::facts! {
     AttemptFailed,
     TaskPoisoned,
     WorkerDrained,
+    WorkerLeft,
     BlockDamaged,
     PipelineDied,
     // Actions of clients.

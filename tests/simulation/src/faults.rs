@@ -1,5 +1,7 @@
 //! Injects faults, and ends them.
 
+use vivat_core::leaving::LeaveMode;
+
 use crate::environment::FaultRates;
 use crate::event::Event;
 use crate::evidence::Fact;
@@ -70,7 +72,7 @@ impl World {
             16 => self.machines[machine].lies = !self.machines[machine].lies,
             17 => self.machines[machine].sick = !self.machines[machine].sick,
             18 | 19 => self.damage_segment(machine),
-            20 => self.drain_one(machine),
+            20 => self.drain_or_leave(machine),
             21 => self.recover(machine),
             22 => self.kill_all_machines(2_000..=16_000),
             _ => self.change_fault_rates(),
@@ -131,8 +133,14 @@ impl World {
         self.machines[machine].disk.remove(&damaged);
     }
 
-    fn drain_one(&mut self, machine: usize) {
-        if let Some(worker) = self.worker_on(machine) {
+    /// Drains a worker, or lets it and its neighbour leave together.
+    fn drain_or_leave(&mut self, machine: usize) {
+        if self.env.dice.chance(500) {
+            let modes = [LeaveMode::Idle, LeaveMode::Final];
+            for at in [machine, (machine + 1) % self.machines.len()] {
+                self.machines[at].leaving = Some(modes[self.env.dice.index(modes.len())]);
+            }
+        } else if let Some(worker) = self.worker_on(machine) {
             self.env.note(Fact::WorkerDrained);
             self.drain(worker, true);
         }
@@ -142,6 +150,7 @@ impl World {
         let recovering = &mut self.machines[machine];
         recovering.lies = false;
         recovering.sick = false;
+        recovering.leaving = None;
         recovering.cut_from.clear();
         if let Some(worker) = self.worker_on(machine) {
             self.drain(worker, false);

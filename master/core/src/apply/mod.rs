@@ -30,6 +30,7 @@ mod finish_plan;
 mod forget_job;
 mod full_disk;
 mod judge_segment;
+mod leave_cluster;
 mod mark_temporary;
 mod move_segments;
 mod open_dataset;
@@ -265,6 +266,7 @@ fn dispatch(context: &mut Context<'_>, command: &Command) -> Result<Reply, Rejec
             with_blocks,
         } => remove_worker::apply(context, *worker, *with_blocks),
         Command::SetLimits(change) => set_limits::apply(context, change),
+        Command::LeaveCluster(request) => leave_cluster::apply(context, *request),
         Command::Share(command) => share::apply(context, command),
         Command::DropKeptTasks { job } => {
             effects::drop_kept_tasks(context, *job);

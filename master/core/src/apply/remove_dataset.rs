@@ -65,7 +65,7 @@ pub(super) fn apply(
 }
 
 /// Takes the ended jobs out of the readers of an upload.
-fn give_up_retries(state: &mut State, dataset: DatasetId) {
+pub(super) fn give_up_retries(state: &mut State, dataset: DatasetId) {
     let readers = state
         .directory
         .get(dataset)

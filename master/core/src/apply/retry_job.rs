@@ -220,20 +220,25 @@ pub(super) fn bound_kept(context: &mut Context<'_>) {
         .collect();
     let beyond = keeping.len().saturating_sub(crate::limits::RESUMABLE_MAX);
     for id in keeping.into_iter().take(beyond) {
-        let owned = context
-            .state
-            .job(id)
-            .and_then(Job::resume)
-            .map(Resume::owned);
-        if let Some(resume) = context.state.job_mut(id).and_then(Job::resume_mut) {
-            resume.let_go = true;
-            resume.commit = None;
-            resume.handed_on = StoredBroadcast::Nothing;
-            resume.kept.clear();
-        }
-        drop_kept_tasks(context, id);
-        for dataset in owned.into_iter().flatten() {
-            let_go(context, id, dataset);
-        }
+        drop_intermediates(context, id);
+    }
+}
+
+/// Deletes what an ended job has computed and keeps for a retry. A retry then begins anew.
+pub(super) fn drop_intermediates(context: &mut Context<'_>, id: JobId) {
+    let owned = context
+        .state
+        .job(id)
+        .and_then(Job::resume)
+        .map(Resume::owned);
+    if let Some(resume) = context.state.job_mut(id).and_then(Job::resume_mut) {
+        resume.let_go = true;
+        resume.commit = None;
+        resume.handed_on = StoredBroadcast::Nothing;
+        resume.kept.clear();
+    }
+    drop_kept_tasks(context, id);
+    for dataset in owned.into_iter().flatten() {
+        let_go(context, id, dataset);
     }
 }

@@ -13,6 +13,7 @@ mod final_states;
 mod immutable;
 mod indexes;
 mod kept_stages;
+mod leaving;
 mod once;
 mod owner_slots;
 mod repeats;
@@ -20,6 +21,7 @@ mod rounds;
 mod schedules;
 mod tables;
 
+pub use self::leaving::check_leaving;
 use crate::state::State;
 
 /// A property that does not hold.

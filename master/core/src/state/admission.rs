@@ -2,7 +2,7 @@
 //!
 //! Everybody who joined or changed something stays a member, so nobody else gets their name. A
 //! worker's name becomes free when the worker is forgotten: long after its certificate has expired,
-//! or when an admin removes it.
+//! when an admin removes it, or when it leaves.
 
 use std::collections::BTreeMap;
 
@@ -201,7 +201,7 @@ impl Admission {
         }
         // A known name is bound to its key. Only a token for that name can give it to another key.
         // Masters need no such token, because they have the authority's own key.
-        let is_other = before.is_some_and(|before| !before.is_held_by(key));
+        let is_other = before.is_some_and(|before| !before.is_vacant() && !before.is_held_by(key));
         if is_other && !renames && who.sort != Sort::Master {
             return Err(JoinRefusal::NameTaken);
         }

@@ -9,7 +9,8 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use vivat_shared::caller::Principal;
 
-use super::admission::Admission;
+use super::admission::{Admission, Member};
+use crate::limits::VACANT_NAMES_MAX;
 
 /// A sum over attempts that have ended, whatever their outcome. A worker's credit covers the
 /// attempts that it ran. A client's covers the attempts of its jobs.
@@ -46,7 +47,37 @@ impl SlotEnds {
     }
 }
 
+impl Member {
+    /// Returns true if this is only the credit of a worker that has left. Its name is free.
+    pub(crate) fn is_vacant(&self) -> bool {
+        self.role.is_none()
+            && self.credit != Credit::default()
+            && !self.shut_out
+            && self.revoked_keys() == 0
+    }
+}
+
 impl Admission {
+    /// Keeps the credit of a worker that has left, if its member was forgotten with it. The next
+    /// worker with this name adds to it. With too many such names, the oldest is dropped.
+    pub(crate) fn keep_credit(&mut self, who: &Principal, credit: Credit, now_ms: u64) {
+        if credit == Credit::default() || self.member(who).is_some() {
+            return;
+        }
+        let vacant = || self.members(None).filter(|(_, member)| member.is_vacant());
+        if vacant().count() >= VACANT_NAMES_MAX {
+            let oldest = vacant()
+                .min_by_key(|(_, member)| member.since_ms)
+                .map(|(name, _)| name.clone());
+            if let Some(oldest) = oldest {
+                self.forget(&oldest);
+            }
+        }
+        if let Some(member) = self.member_mut(who, now_ms) {
+            member.credit = credit;
+        }
+    }
+
     /// Returns the credits that are not zero, for a snapshot.
     pub(crate) fn credits(&self) -> BTreeMap<Principal, Credit> {
         let members = self.members(None);
@@ -67,6 +98,25 @@ impl Admission {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn credit_of_the_worker_that_left_first_makes_room() {
+        let name = |number: usize| -> Principal { format!("worker/w{number}").parse().unwrap() };
+        let credit = Credit {
+            ran_ms: 1,
+            bytes: 0,
+        };
+        let mut admission = Admission::default();
+        for number in 1..=VACANT_NAMES_MAX {
+            admission
+                .member_mut(&name(number), number as u64)
+                .unwrap()
+                .credit = credit;
+        }
+        admission.keep_credit(&name(0), credit, u64::MAX);
+        assert_eq!(admission.members(None).count(), VACANT_NAMES_MAX);
+        assert_eq!(admission.member(&name(1)), None);
+    }
 
     #[test]
     fn credit_that_is_full_stays_full() {

@@ -77,6 +77,15 @@ impl Logs {
         self.rows.push(row);
     }
 
+    /// Notes that the log dataset is deleted. The rows keep their problems and tails.
+    pub(crate) fn drop_texts(&mut self) {
+        self.stored = false;
+        for row in &mut self.rows {
+            row.truncated |= row.blocks > 0;
+            row.blocks = 0;
+        }
+    }
+
     /// Returns true if it is within its limits and its counts are right.
     pub(crate) fn is_consistent(&self) -> bool {
         let failed = |row: &&LogRow| row.end == AttemptEnd::Failed;

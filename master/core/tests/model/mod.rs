@@ -125,6 +125,7 @@ fn random_sequences_reach_every_kind_of_event_and_every_end() {
         "term opened",
         "too late",
         "worker expired",
+        "worker left",
         "worker registered",
     ]);
     let mut runner = TestRunner::deterministic();

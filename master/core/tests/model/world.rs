@@ -215,6 +215,7 @@ impl World {
                     reason: "silent".to_owned(),
                 });
             }
+            5 if dice[3].is_multiple_of(3) => drained::leave(self, dice),
             5 => self.drain(dice, term),
             6..=10 => self.schedule(dice),
             11 => self.assign_anything(dice, term),

@@ -12,6 +12,7 @@ pub mod build;
 mod data;
 pub mod details;
 mod faults;
+mod leaving;
 mod maps;
 mod render;
 mod schedules;
@@ -283,6 +284,7 @@ impl Runner {
                 term,
                 reason: "silent".to_owned(),
             },
+            "leave" => leaving::command(self, words),
             "drain" => Command::DrainWorker {
                 worker: words.parse(1),
                 draining: words.at(2) == "on",

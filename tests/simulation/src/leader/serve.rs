@@ -80,6 +80,7 @@ impl World {
             | Request::Submit { .. }
             | Request::Cancel { .. }
             | Request::Retry { .. }
+            | Request::Leave(_)
             | Request::Drain { .. } => self.ask_log(at, call, body),
         }
     }
@@ -300,6 +301,7 @@ fn to_propose(body: Request) -> (Question, Vec<Command>) {
         Request::Submit { key, spec } => Command::SubmitJob { key, spec: *spec },
         Request::Cancel { job } => Command::CancelJob { job },
         Request::Retry { key, job } => Command::RetryJob { key, job },
+        Request::Leave(request) => Command::LeaveCluster(request),
         Request::Drain { worker, draining } => Command::DrainWorker {
             worker,
             draining,
@@ -349,6 +351,7 @@ fn sender(body: &Request) -> Option<WorkerEpoch> {
         | Request::Locate { worker, .. }
         | Request::ReportBlocks { worker, .. }
         | Request::FetchFailure { worker, .. } => Some(*worker),
+        Request::Leave(request) => Some(request.worker),
         Request::Register { .. }
         | Request::OpenDataset { .. }
         | Request::PlaceBlock { .. }

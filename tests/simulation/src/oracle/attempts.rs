@@ -292,6 +292,7 @@ fn outcome_of(command: &Command, of: AttemptId, by: WorkerEpoch) -> Option<&Outc
         | Command::DescribeJob { .. }
         | Command::RaiseLevel { .. }
         | Command::RemoveWorker { .. }
+        | Command::LeaveCluster(_)
         | Command::Share(_)
         | Command::RetryJob { .. }
         | Command::GiveUpNotice { .. }

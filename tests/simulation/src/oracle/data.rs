@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use vivat_core::State;
-use vivat_core::command::{Command, DataCommand};
+use vivat_core::command::{Command, DataCommand, Proposal};
 use vivat_core::placement::is_listed;
 use vivat_core::query::lasting_holders;
 use vivat_core::state::{BlockRow, Dataset};
+use vivat_core::{State, apply, invariants};
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{BlockId, DatasetId, JobId, TaskId, TaskKind, WorkerId};
 use vivat_shared::job::OutputLocation;
@@ -94,6 +94,25 @@ impl Oracle {
                 self.ensure(enough, "S15", || {
                     format!("{worker} drops {block} as surplus, but only {left:?} have it")
                 });
+            }
+        }
+    }
+
+    /// Checks that leaving workers lose no block (S27). Other commands of the entry may lose some,
+    /// so it is applied again up to each request.
+    pub(super) fn check_leaving(&mut self, before: &State, index: u64, proposal: &Proposal) {
+        let state_after = |commands: usize| {
+            let (mut state, mut part) = (before.clone(), proposal.clone());
+            part.commands.truncate(commands);
+            apply(&mut state, index, &part);
+            state
+        };
+        for (position, command) in proposal.commands.iter().enumerate() {
+            if let Command::LeaveCluster(request) = command {
+                let (earlier, later) = (state_after(position), state_after(position + 1));
+                for violation in invariants::check_leaving(&earlier, &later, request.worker) {
+                    self.report(super::Violation::new(violation.id, violation.detail));
+                }
             }
         }
     }

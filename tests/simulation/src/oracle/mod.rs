@@ -172,6 +172,7 @@ impl Oracle {
         for event in &applied.events {
             self.take_event(env, &append.proposal.commands, event);
         }
+        self.check_leaving(&before, index, &append.proposal);
         self.check_surplus(&before, &append.proposal.commands);
         self.check_reports(&append.proposal.commands, &applied);
         let violations = invariants::check_step(&before, &self.reference)
@@ -253,6 +254,7 @@ impl Oracle {
                 | Command::Seat(_)
                 | Command::DescribeJob { .. }
                 | Command::RemoveWorker { .. }
+                | Command::LeaveCluster(_)
                 | Command::Share(_)
                 | Command::RetryJob { .. }
                 | Command::GiveUpNotice { .. }

@@ -65,6 +65,7 @@ impl Oracle {
             | Command::DescribeJob { .. }
             | Command::RaiseLevel { .. }
             | Command::RemoveWorker { .. }
+            | Command::LeaveCluster(_)
             | Command::Share(_)
             | Command::DrainWorker { .. }
             | Command::AssignAttempts { .. }
@@ -110,6 +111,9 @@ fn others(state: &State, reporters: &BTreeSet<WorkerId>) -> bool {
 pub(super) fn changes_workers(command: &Command) -> bool {
     matches!(
         command,
-        Command::RegisterWorker { .. } | Command::ExpireWorker { .. } | Command::DrainWorker { .. }
+        Command::RegisterWorker { .. }
+            | Command::ExpireWorker { .. }
+            | Command::DrainWorker { .. }
+            | Command::LeaveCluster(_)
     )
 }

@@ -1,6 +1,7 @@
 //! The calls of a worker process to the leader, and how it handles the answers.
 
 use vivat_core::command::HeldSegments;
+use vivat_core::leaving::LeaveRequest;
 use vivat_shared::attempt::Outcome;
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
 
@@ -65,6 +66,15 @@ impl World {
             jobs,
         };
         self.call(at, Pending::Beat, body);
+        if let Some(mode) = self.machines[at].leaving {
+            let request = LeaveRequest {
+                worker,
+                mode,
+                may_drop: self.env.dice.chance(500),
+                receives_upload: false,
+            };
+            self.call(at, Pending::Leave, Request::Leave(request));
+        }
     }
 
     /// Pulls work, unless a pull is already waiting that asks for as much.
@@ -84,6 +94,7 @@ impl World {
             | Pending::Blocks { .. }
             | Pending::Chunk(_)
             | Pending::Locate(_)
+            | Pending::Leave
             | Pending::Complain => None,
         };
         let Some(process) = self.process_mut(at) else {
@@ -235,6 +246,16 @@ impl World {
     /// Drops everything that was granted under the old epoch. Segments on the disk
     /// stay.
     fn epoch_is_over(&mut self, at: MachineAt) {
+        if self.machines[at].leaving.is_some() && self.worker_on(at).is_none() {
+            // It has left. The next worker on this machine may get a new folder.
+            self.env.note(Fact::WorkerLeft);
+            self.machines[at].leaving = None;
+            self.kill_machine(at, 1_000);
+            if self.env.dice.chance(500) {
+                self.wipe_machine(at);
+            }
+            return;
+        }
         self.env.note(Fact::ZombieRefused);
         self.env.say(|| format!("machine {at}: epoch is over"));
         let machine = &mut self.machines[at];
@@ -274,7 +295,7 @@ impl World {
             Pending::Chunk(attempt) => WorkerTimer::Chunk { attempt },
             Pending::Locate(attempt) => WorkerTimer::Fetch { attempt },
             // The next heartbeat or the next failed fetch repeats the information.
-            Pending::Beat | Pending::Complain => return,
+            Pending::Beat | Pending::Leave | Pending::Complain => return,
         };
         self.worker_timer(pause_ms, at, retry);
     }

@@ -13,6 +13,7 @@ mod fetch;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use vivat_core::command::WorkerInfo;
+use vivat_core::leaving::LeaveMode;
 use vivat_shared::attempt::{Assignment, Outcome};
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{AttemptId, BlockId, JobId, WorkerEpoch, WorkerId};
@@ -73,6 +74,7 @@ enum Pending {
     Chunk(AttemptId),
     Locate(AttemptId),
     Complain,
+    Leave,
 }
 
 /// A worker process.
@@ -114,6 +116,8 @@ pub(crate) struct Machine {
     pub lies: bool,
     /// True if its attempts fail.
     pub sick: bool,
+    /// Set while it asks to leave the cluster.
+    pub leaving: Option<LeaveMode>,
     /// Machines that it cannot fetch from.
     pub cut_from: BTreeSet<MachineAt>,
 }
@@ -132,6 +136,7 @@ impl Machine {
             stalled_until_ms: 0,
             lies: false,
             sick: false,
+            leaving: None,
             cut_from: BTreeSet::new(),
         }
     }
@@ -320,6 +325,7 @@ impl World {
             | Pending::Blocks { .. }
             | Pending::Chunk(_)
             | Pending::Locate(_)
+            | Pending::Leave
             | Pending::Complain => CALL_TIMEOUT_MS,
         };
         let Some(process) = self.process_mut(at) else {

@@ -1,0 +1,84 @@
+//! `LeaveCluster`: drains a worker that asks for it, and forgets it once nothing on it is needed.
+//! [`crate::leaving`] decides which. If the worker starts again, it registers as a new one.
+
+use vivat_shared::caller::{Principal, Sort};
+use vivat_shared::ids::{DatasetId, JobId, WorkerEpoch};
+use vivat_shared::logs::job_of_log_dataset;
+
+use super::effects::{forget_worker, let_go, release_dataset};
+use super::{Context, drain_worker, remove_dataset, retry_job};
+use crate::command::{Event, Rejection, Reply};
+use crate::leaving::{
+    IDLE_DRAIN_DEADLINE_MS, LeaveMode, LeaveRequest, LeaveStep, is_dispensable, next_step,
+};
+use crate::level::Level;
+use crate::state::Lifetime;
+
+pub(super) fn apply(context: &mut Context<'_>, request: LeaveRequest) -> Result<Reply, Rejection> {
+    context.check_level(Level::V0_6)?;
+    let state = &*context.state;
+    let step = next_step(state, state.check_worker(request.worker)?, request);
+    let id = request.worker.worker;
+    match step {
+        LeaveStep::Drain => {
+            let deadline_ms = (request.mode == LeaveMode::Idle).then_some(IDLE_DRAIN_DEADLINE_MS);
+            drain_worker::apply(context, id, true, deadline_ms)
+        }
+        LeaveStep::Resume => drain_worker::apply(context, id, false, None),
+        LeaveStep::Remove => {
+            remove(context, request.worker);
+            Ok(Reply::Done)
+        }
+        LeaveStep::Wait => Ok(Reply::Done),
+    }
+}
+
+/// Forgets the worker. It never counts as lost, so it pushes no lost worker out of their list.
+fn remove(context: &mut Context<'_>, worker: WorkerEpoch) {
+    let state = &mut *context.state;
+    let member = state.worker(worker.worker).and_then(|known| {
+        let who = Principal {
+            sort: Sort::Worker,
+            name: known.name.clone()?,
+        };
+        let credit = state.admission.member(&who)?.credit;
+        Some((who, credit))
+    });
+    state.health.forget(worker.worker);
+    let touched = forget_worker(state, worker.worker);
+    if let Some((who, credit)) = member {
+        state.admission.keep_credit(&who, credit, state.now_ms);
+    }
+
+    context.events.push(Event::WorkerStopped { worker });
+    for dataset in touched {
+        context.events.push(Event::DatasetChanged { dataset });
+        drop_if_incomplete(context, dataset);
+    }
+}
+
+/// Deletes a dispensable dataset that cannot be read any more. It would count as lost data.
+fn drop_if_incomplete(context: &mut Context<'_>, id: DatasetId) {
+    let state = &*context.state;
+    let Some(dataset) = state.directory.get(id) else {
+        return;
+    };
+    if !is_dispensable(state, dataset) || state.is_readable(id) {
+        return;
+    }
+
+    let readers: Vec<JobId> = dataset.readers.iter().copied().collect();
+    if dataset.lifetime == Lifetime::Upload {
+        remove_dataset::give_up_retries(context.state, id);
+        release_dataset(context, id);
+    } else if let Some(job) = job_of_log_dataset(id) {
+        if let Some(known) = context.state.job_mut(job) {
+            known.logs.drop_texts();
+        }
+        let_go(context, job, id);
+    } else {
+        for job in readers {
+            retry_job::drop_intermediates(context, job);
+        }
+    }
+}

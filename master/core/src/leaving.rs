@@ -1,0 +1,138 @@
+//! Decides what happens next to a worker that asks to leave the cluster (S27).
+//!
+//! `apply` decides for one worker after the other, and counts only copies on workers that stay. So
+//! two that leave together cannot count on each other. The leader asks the same function first, and
+//! proposes nothing while the worker just waits.
+
+use serde::{Deserialize, Serialize};
+use vivat_shared::ids::{WorkerEpoch, WorkerId};
+
+use crate::drain::{self, Left};
+use crate::query::lasting_holders;
+use crate::state::{Dataset, Job, Lifetime, State, Worker};
+
+/// The deadline of a drain that an idle worker has begun. It never passes. It tells this drain from
+/// an admin's, which the worker may not end.
+pub(crate) const IDLE_DRAIN_DEADLINE_MS: u64 = u64::MAX;
+
+/// What a worker wants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LeaveMode {
+    /// It has no work. It drains only while another worker could take over its data.
+    Idle,
+    /// Its time is up, or it was told to stop. It drains in any case.
+    Final,
+    /// It was idle, but gives up for now and takes work again.
+    Stay,
+}
+
+/// A worker's request to leave.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaveRequest {
+    /// The worker; its epoch must be current.
+    pub worker: WorkerEpoch,
+    /// What it wants.
+    pub mode: LeaveMode,
+    /// It has waited long enough for others to take its dispensable blocks.
+    pub may_drop: bool,
+    /// It has blocks of an open dataset. The directory may not list them yet.
+    pub receives_upload: bool,
+}
+
+/// What only one worker has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Holdings {
+    /// What keeps it in the cluster.
+    pub needed: Left,
+    /// Blocks of the logs of ended jobs, and of what such jobs keep for a retry.
+    pub dispensable_blocks: u64,
+}
+
+/// What a request changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LeaveStep {
+    /// The worker begins to drain.
+    Drain,
+    /// It takes work again.
+    Resume,
+    /// It leaves the list.
+    Remove,
+    /// Nothing.
+    Wait,
+}
+
+/// Returns true if only ended jobs keep a dataset.
+pub(crate) fn is_dispensable(state: &State, dataset: &Dataset) -> bool {
+    let goes_with_readers = dataset
+        .sealed
+        .as_ref()
+        .is_some_and(|sealed| !sealed.named || dataset.lifetime == Lifetime::Upload);
+    goes_with_readers
+        && !dataset.readers.is_empty()
+        && dataset
+            .readers
+            .iter()
+            .all(|job| state.job(*job).and_then(Job::active).is_none())
+}
+
+/// Counts what only this worker has.
+#[must_use]
+pub fn holdings(state: &State, worker: WorkerEpoch) -> Holdings {
+    let dispensable_blocks = state
+        .directory()
+        .iter()
+        .filter(|dataset| {
+            dataset.blocks.is_held_by(worker.worker) && is_dispensable(state, dataset)
+        })
+        .flat_map(|dataset| dataset.blocks.rows())
+        .filter(|row| drain::has_last_copy(state, worker.worker, &row.workers))
+        .count() as u64;
+    let mut needed = drain::left(state, worker);
+    needed.blocks -= dispensable_blocks;
+    Holdings {
+        needed,
+        dispensable_blocks,
+    }
+}
+
+/// Returns what a request of this worker changes now.
+#[must_use]
+pub fn next_step(state: &State, worker: &Worker, request: LeaveRequest) -> LeaveStep {
+    let Holdings {
+        needed,
+        dispensable_blocks,
+    } = holdings(state, worker.current());
+    let is_free = needed.is_nothing()
+        && !request.receives_upload
+        && (dispensable_blocks == 0 || request.may_drop);
+    if is_free && request.mode != LeaveMode::Stay {
+        return LeaveStep::Remove;
+    }
+
+    let should_drain = match request.mode {
+        LeaveMode::Final => true,
+        LeaveMode::Idle => {
+            needed.attempts == 0 && !request.receives_upload && another_stays(state, worker.id)
+        }
+        LeaveMode::Stay => false,
+    };
+    if should_drain && !worker.is_draining() {
+        LeaveStep::Drain
+    } else if !should_drain && worker.drained_by_age_ms == Some(IDLE_DRAIN_DEADLINE_MS) {
+        LeaveStep::Resume
+    } else {
+        LeaveStep::Wait
+    }
+}
+
+fn another_stays(state: &State, leaving: WorkerId) -> bool {
+    state
+        .workers()
+        .any(|other| other.id != leaving && lasting_holders(state, &[other.id]) > 0)
+}
+
+/// Returns true if a worker was listed, and is not any more.
+#[must_use]
+pub fn has_left(state: &State, worker: WorkerId) -> bool {
+    worker.0 <= state.last_worker && state.worker(worker).is_none()
+}
