@@ -216,7 +216,7 @@ pub struct HealthArgs {
 #[command(
     after_help = "Examples:\n  vivat worker --dir /var/lib/vivat/worker --join TOKEN\n  \
     vivat worker --dir /var/lib/vivat/worker --slots 4 \
-    --cluster 10.0.0.1:7070,10.0.0.2:7070,10.0.0.3:7070\n\n\
+    --cluster 10.0.0.1:7070,10.0.0.2:7070\n\n\
     Exit codes: 4 a port or the directory is taken."
 )]
 pub struct WorkerArgs {
@@ -240,8 +240,8 @@ pub struct WorkerArgs {
         value_parser = switch
     )]
     pub spare_slot: bool,
-    /// Memory for records and fetched segments, over all slots; 50% is half of what the machine or
-    /// its control group has
+    /// Memory for records and segments, over all slots; 50% is half of the machine's or
+    /// control group's
     #[arg(long, value_name = "BYTES", default_value = MEMORY_DEFAULT)]
     pub memory: Memory,
     /// Maximum processor time, in cores: sets the default of --slots and the CPU limit of
@@ -258,6 +258,12 @@ pub struct WorkerArgs {
     /// stop within ten seconds]
     #[arg(long, value_name = "TIME")]
     pub leave_within: Option<TimeSpan>,
+    /// Hand over, leave the cluster and exit after this long idle
+    #[arg(long, value_name = "TIME")]
+    pub leave_when_idle: Option<TimeSpan>,
+    /// Finish its attempts and leave, this long after its start
+    #[arg(long, value_name = "TIME")]
+    pub leave_after: Option<TimeSpan>,
     /// Address to listen on for /metrics [default: none]
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics: Option<String>,
@@ -308,6 +314,11 @@ pub struct WorkerArgs {
 }
 
 impl WorkerArgs {
+    /// Returns true if the worker leaves the cluster by itself.
+    pub fn leaves_by_itself(&self) -> bool {
+        self.leave_when_idle.is_some() || self.leave_after.is_some()
+    }
+
     /// Returns the labels by key. If a key is given twice, the last one counts.
     pub fn label_map(&self) -> BTreeMap<String, String> {
         self.labels

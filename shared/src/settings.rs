@@ -7,6 +7,8 @@
 pub const PREFIX: &str = "setting.";
 /// The hours in which the worker takes work, by its own clock. Missing if it always does.
 pub const HOURS_LABEL: &str = "setting.hours";
+/// When the worker leaves by itself, as a text for people. Missing if it never does.
+pub const LEAVES_LABEL: &str = "setting.leaves";
 /// Bytes of memory for records and fetched segments, over all slots.
 pub const MEMORY_LABEL: &str = "setting.memory";
 /// Maximum bytes per second to and from other workers and clients. Missing if there is no limit.

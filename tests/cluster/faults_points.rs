@@ -257,7 +257,11 @@ fn no_place_in_the_sources_is_left_out() {
         &COMMIT_POINTS,
         &ROUND_POINTS,
         &crate::delta_loads::POINTS,
-        &[BLOCK_POINT, crate::leaving::COPY_POINT],
+        &[
+            BLOCK_POINT,
+            crate::leaving::COPY_POINT,
+            crate::leaving::ANSWER_POINT,
+        ],
         &[crate::sql_stages::POINT, crate::half_broken::DISK_POINT],
     ]
     .concat();

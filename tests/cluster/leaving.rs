@@ -1,5 +1,5 @@
-//! Workers that leave in good order: by `--leave-within` when they are told to stop, or by
-//! `node drain`. No block is lost, and no finished task runs again.
+//! Workers that leave in good order: by `--leave-within` when they are told to stop, by
+//! `node drain`, or by themselves. No block is lost, and no finished task runs again.
 
 use std::fs;
 use std::time::Duration;
@@ -9,6 +9,8 @@ use crate::harness::{Cluster, DEADLINE, Extras, Shape, assert_same_as_oracle, pa
 
 /// The failpoint before a worker copies the segments of a map.
 pub const COPY_POINT: &str = "segment-copy";
+/// The failpoint after the answer that a worker has left the list.
+pub const ANSWER_POINT: &str = "leave-answered";
 const LINES: usize = 20_000;
 
 fn start(masters: usize, workers: usize, within: &str) -> Cluster {
@@ -123,5 +125,99 @@ fn drain_with_a_deadline_ends_while_the_job_still_needs_the_segments() {
     assert_same_as_oracle(&cluster, &job);
     let segments = cluster.path("worker-1/segments").join(&id);
     await_true("the copies deleted with their job", || !segments.exists());
+    cluster.assert_serves_another_job();
+}
+
+fn start_leaving(masters: usize, flag: &str) -> Cluster {
+    let shape = Shape {
+        masters,
+        workers: 1,
+        slots: 1,
+    };
+    let extras = Extras {
+        worker_args: vec![flag.to_owned(), "--leave-within=5m".to_owned()],
+        ..Extras::default()
+    };
+    let cluster = Cluster::start_with(shape, &extras);
+    fs::write(cluster.path("a.txt"), "one\n").expect("the test owns it");
+    cluster.run(&["data", "put", "a", "a.txt"]);
+    cluster
+}
+
+fn count_listed(cluster: &Cluster) -> usize {
+    let nodes = parse(&cluster.vivat(&["node", "list", "-o", "json"]));
+    nodes.as_array().expect("a list").len()
+}
+
+fn await_log(cluster: &mut Cluster, index: usize, text: &str) {
+    await_true(text, || cluster.worker(index).log().contains(text));
+}
+
+fn await_leaving(cluster: &mut Cluster, index: usize) {
+    let worker = cluster.worker(index);
+    assert!(worker.await_end(DEADLINE).success(), "{}", worker.log());
+    assert!(
+        worker.log().contains("has left the cluster"),
+        "{}",
+        worker.log()
+    );
+}
+
+/// Sends SIGTERM to the first worker, which hands its dataset to a new one with this flag.
+fn replace_first(cluster: &mut Cluster, flag: &str) -> usize {
+    cluster.worker(0).terminate();
+    let next = cluster.add_worker_with(&[flag]);
+    await_true("the first worker has left", || {
+        // On a busy machine, the new one may leave before it gets the dataset.
+        if cluster.worker(next).exit_status().is_some() {
+            cluster.restart_worker(next);
+        }
+        cluster.worker(0).exit_status().is_some()
+    });
+    await_leaving(cluster, 0);
+    next
+}
+
+#[test]
+fn idle_worker_with_the_last_copy_works_on_and_leaves_once_only_logs_are_left() {
+    let mut cluster = start_leaving(1, "--leave-after=24h");
+    let idle = replace_first(&mut cluster, "--leave-when-idle=2s");
+    await_log(&mut cluster, idle, "no other worker has taken over");
+    let command = [
+        "each",
+        "vivat://a",
+        "--",
+        "sh",
+        "-c",
+        "echo log >&2; echo ran",
+    ];
+    assert_eq!(cluster.run(&command), b"ran\n");
+
+    let orders = cluster.worker_orders(idle);
+    orders.give(&[format!("{ANSWER_POINT} error once")]);
+    cluster.run(&["data", "rm", "a", "--yes"]);
+    await_leaving(&mut cluster, idle);
+    assert!(!orders.struck().is_empty(), "no answer was lost");
+    assert_eq!(count_listed(&cluster), 0);
+
+    cluster.restart_worker(0);
+    cluster.await_status("a worker in the old folder", |status| {
+        status.workers_live() == 1
+    });
+    cluster.assert_serves_another_job();
+}
+
+#[test]
+fn worker_past_its_time_waits_for_a_new_one_although_the_leader_dies() {
+    let mut cluster = start_leaving(3, "--leave-when-idle=24h");
+    let late = replace_first(&mut cluster, "--leave-after=4s");
+    await_log(&mut cluster, late, "no other worker has taken over");
+
+    let kill = cluster.kill_leader();
+    cluster.add_worker();
+    cluster.await_other_leader(kill);
+    await_leaving(&mut cluster, late);
+    assert_eq!(count_listed(&cluster), 1);
+    assert_eq!(cluster.run(&["data", "cat", "a"]), b"one\n");
     cluster.assert_serves_another_job();
 }

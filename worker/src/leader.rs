@@ -1,6 +1,6 @@
-//! Shared helpers that detect a change of leader and a stale registration.
+//! Shared helpers that detect a change of leader, a stale registration and an older master.
 
-use vivat_client::{ClientError, LeaderClient};
+use vivat_client::{ClientError, LeaderClient, Refusal};
 use vivat_proto::v1::error_detail::Kind;
 
 /// Waits until another master becomes the leader.
@@ -22,4 +22,10 @@ pub(crate) fn is_stale(error: &ClientError) -> bool {
         error.detail(),
         Some(Kind::StaleEpoch(_) | Kind::UnknownWorker(_))
     )
+}
+
+/// Returns true for the answer of an older master. With certificates, it allows no unknown call.
+pub(crate) fn is_unknown_call(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused(status) if status.code() == tonic::Code::Unimplemented)
+        || error.refusal() == Refusal::NotAllowed
 }

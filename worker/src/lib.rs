@@ -14,6 +14,7 @@ mod attempt;
 pub mod blocks;
 mod config;
 mod datasets;
+mod departure;
 mod dir;
 mod fetched;
 pub mod formats;
@@ -51,6 +52,7 @@ pub use config::{
     BLOCK_REPORT_INTERVAL_DEFAULT, Listen, SCRUB_BYTES_PER_SECOND_DEFAULT,
     SLOT_MEMORY_BYTES_DEFAULT, WorkerConfig,
 };
+pub use departure::{Departure, DepartureEnd};
 pub use dir::DirError;
 pub use health::WorkerHealth;
 pub use hours::{Hours, ParseHoursError};

@@ -20,6 +20,7 @@ use crate::attempt::programs::Programs;
 use crate::attempt::{Services, ServicesConfig};
 use crate::blocks::{BlockRuntime, BlockServer, Blocks};
 use crate::config::WorkerConfig;
+use crate::departure::Departure;
 use crate::dir::{DirError, DiskChecker, WorkerDir};
 use crate::health::WorkerHealth;
 use crate::held::{Held, Pool};
@@ -53,6 +54,7 @@ pub struct WorkerHandle {
     /// The address that others use to fetch segments and blocks.
     address: String,
     registered: watch::Receiver<Option<WorkerEpoch>>,
+    leaving: watch::Sender<Option<WorkerEpoch>>,
     leader: LeaderClient,
     dir: Arc<WorkerDir>,
     services: Arc<Services>,
@@ -135,6 +137,7 @@ impl Worker {
         let disk_checker = dir.start_disk_check().map_err(StartError::Thread)?;
         let threads = start_slots(&slots, &config.environment, config.pace, &tasks)?;
         let (registered, watched) = watch::channel(None);
+        let (leaving, watched_leaving) = watch::channel(None);
         let shut_out = ShutOut::default();
         if let Some(address) = config.metrics {
             let facts = Facts {
@@ -179,6 +182,7 @@ impl Worker {
             peers: PeerChecks::new(transport),
             block_report_interval: config.block_report_interval,
             registered,
+            leaving: watched_leaving,
         };
         let (send_error, session_error) = oneshot::channel();
         tasks.spawn(run(session, crashed, stop.clone(), send_error));
@@ -186,6 +190,7 @@ impl Worker {
         Ok(WorkerHandle {
             address,
             registered: watched,
+            leaving,
             leader,
             dir,
             services,
@@ -237,13 +242,38 @@ impl WorkerHandle {
         self.session_error.try_recv().ok()
     }
 
+    /// Returns the means to take this worker out of the cluster for good.
+    #[must_use]
+    pub fn departure(&self) -> Departure {
+        Departure {
+            leader: self.leader.clone(),
+            registered: self.registered.clone(),
+            leaving: self.leaving.clone(),
+            attempts: self.attempts.clone(),
+            dir: self.dir.clone(),
+            blocks: self.blocks.clone(),
+        }
+    }
+
+    /// Like [`Self::leave`], but after a full handover the worker also leaves the list.
+    pub async fn leave_for_good(self, within: Duration) {
+        let departure = self.departure();
+        self.end_after(departure.within(handover_time(within)), within)
+            .await;
+    }
+
     /// Hands what only this worker has to others, and then shuts it down. Its attempts get half of
     /// the time. Returns after `within` at the latest, whatever is left.
     pub async fn leave(self, within: Duration) {
+        let (leader, registered) = (self.leader.clone(), self.registered.clone());
+        self.end_after(leave(&leader, &registered, handover_time(within)), within)
+            .await;
+    }
+
+    async fn end_after(self, handover: impl Future<Output = ()>, within: Duration) {
         let leaving = async {
             self.attempts.change(Held::close);
-            let end = (within / END_SHARE).min(END_DEADLINE);
-            leave(&self.leader, &self.registered, within - end).await;
+            handover.await;
             self.shutdown().await;
         };
         if tokio::time::timeout(within, leaving).await.is_err() {
@@ -299,6 +329,10 @@ impl Drop for WorkerHandle {
         self.attempts.end();
         self.stop.cancel();
     }
+}
+
+fn handover_time(within: Duration) -> Duration {
+    within.saturating_sub((within / END_SHARE).min(END_DEADLINE))
 }
 
 fn introduction(

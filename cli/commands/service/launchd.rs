@@ -136,12 +136,17 @@ fn property_list(service: &WorkerService, dir: &Path, user: Option<&str>) -> Str
         words += &(string("--dir") + &string(dir));
     }
     let stop_seconds = service.stop_seconds().unwrap_or(STOP_S);
+    let keep_alive = if service.worker.leaves_by_itself() {
+        "<dict><key>SuccessfulExit</key><false/></dict>"
+    } else {
+        "<true/>"
+    };
     let mut entries = vec![
         ("Label", string(LABEL)),
         ("ProgramArguments", format!("<array>{words}</array>")),
         ("WorkingDirectory", string(&service.here)),
         ("StandardErrorPath", string(dir.join(LOG))),
-        ("KeepAlive", "<true/>".to_owned()),
+        ("KeepAlive", keep_alive.to_owned()),
         ("ExitTimeOut", format!("<integer>{stop_seconds}</integer>")),
     ];
     entries.extend(user.map(|user| ("UserName", string(user))));

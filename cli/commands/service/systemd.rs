@@ -164,6 +164,9 @@ fn unit(scope: ScopeArgs, flags: &[OsString]) -> Result<String, Failure> {
         added: vec![format!("WorkingDirectory={optional}{}", sole_path(&here))],
         left_out: Vec::new(),
     };
+    if worker.leaves_by_itself() {
+        unit.replaced.push(("Restart", "on-failure".to_owned()));
+    }
     if let Some(seconds) = stop_seconds {
         unit.replaced.push(("TimeoutStopSec", seconds.to_string()));
     }

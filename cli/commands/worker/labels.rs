@@ -1,16 +1,19 @@
 //! The worker settings that affect jobs. A worker reports them as labels, and commands show them.
 
+use std::collections::BTreeMap;
+
 use vivat_files::secrets::OwnCredentials;
 use vivat_shared::commands::PROGRAMS_LABEL;
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::settings::{
     BANDWIDTH_LABEL, COMMAND_MEMORY_LABEL, COMMAND_NETWORK_LABEL, COMMAND_READS_LABEL, HOURS_LABEL,
-    KEEPS_CREDENTIALS_LABEL, MEMORY_LABEL, OFF, ON, USER_LABEL,
+    KEEPS_CREDENTIALS_LABEL, LEAVES_LABEL, MEMORY_LABEL, OFF, ON, USER_LABEL,
 };
 use vivat_view::failure::Failure;
 use vivat_worker::{WorkerConfig, command_memory_bytes};
 
+use crate::args::process::WorkerArgs;
 use crate::process::account::Account;
 
 /// Maximum length of a list of paths in a label. Masters limit the size of a worker's labels.
@@ -19,6 +22,22 @@ const READS_BYTES_MAX: usize = 2_048;
 /// Maximum total size of the labels. Masters refuse a registration of more than 16 KiB, and the
 /// address and other fields need some of that.
 const LABELS_BYTES_MAX: usize = 16 * 1024 - 512;
+
+/// Returns the owner's labels, and the one that says when the worker leaves.
+pub fn from_flags(args: &WorkerArgs) -> BTreeMap<String, String> {
+    let mut labels = args.label_map();
+    if args.leaves_by_itself() {
+        let idle = args
+            .leave_when_idle
+            .map(|time| format!("when idle for {time}"));
+        let after = args
+            .leave_after
+            .map(|time| format!("{time} after its start"));
+        let rules: Vec<String> = idle.into_iter().chain(after).collect();
+        labels.insert(LEAVES_LABEL.to_owned(), rules.join(", or "));
+    }
+    labels
+}
 
 /// Adds the labels for a worker's settings. `memory_bytes` is for all its slots.
 pub fn publish(config: &mut WorkerConfig, memory_bytes: u64) {
@@ -72,7 +91,6 @@ pub fn check_length(config: &WorkerConfig) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use serde_json::Value;
-    use std::collections::BTreeMap;
     use vivat_client::NodeView;
     use vivat_proto::v1;
     use vivat_shared::job::HostIdentity;

@@ -1,4 +1,4 @@
-//! `vivat worker`: runs attempts, until a signal.
+//! `vivat worker`: runs attempts, until a signal comes or it leaves by itself.
 
 mod dirs;
 mod gpus;
@@ -20,7 +20,7 @@ use vivat_shared::networks::{NETWORKS_LABEL, Networks};
 use vivat_shared::shown::with_sources;
 use vivat_view::failure::{Failure, exit};
 use vivat_view::quantity::{ByteSize, TimeSpan};
-use vivat_worker::{DirError, Listen, Worker, WorkerConfig};
+use vivat_worker::{DepartureEnd, DirError, Listen, Worker, WorkerConfig};
 
 use crate::access::identity;
 use crate::access::joining::{Invitation, own_address, retry_for};
@@ -34,6 +34,9 @@ use crate::process::signals::Interrupt;
 
 /// How long a worker that is asked to end waits for its attempts. Longer ones run again elsewhere.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
+
+/// The `--leave-within` of a worker that leaves by itself. It still stops within ten seconds.
+const LEAVE_WITHIN_DEFAULT: Duration = Duration::from_secs(8);
 
 /// With less memory in a slot, ordinary queries spill or are planned again.
 const SMALL_SLOT_BYTES: u64 = 128 << 20;
@@ -50,7 +53,10 @@ pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
     let _taken = shared
         .map(|all| dirs::take(&dir, all).map_err(|error| Failure::file("share", all, &error)))
         .transpose()?;
-    let leave_within = args.leave_within;
+    let began = tokio::time::Instant::now();
+    let leaves_by_itself = args.leaves_by_itself();
+    let [leave_within, idle, after] = [args.leave_within, args.leave_when_idle, args.leave_after]
+        .map(|time| time.map(|span| span.0));
     warn_of_small_slots(&args);
     let config = config(app, args).await?;
     let mut worker = Worker::start(config).map_err(|error| {
@@ -73,15 +79,25 @@ pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
     })?;
     tracing::info!(address = worker.address(), "worker started");
     let _control_socket = super::health::open_socket(&worker, &dir);
+    let departure = worker.departure();
+    let after = after.map(|after| after.saturating_sub(began.elapsed()));
     tokio::select! {
         broke = worker.join() => return Err(ended(broke)),
+        end = Box::pin(departure.when_due(idle, after)) => {
+            worker.shutdown().await;
+            return left(end);
+        }
         () = interrupt.wait() => {}
     }
     tracing::info!("ending");
     let ending = async {
-        match leave_within {
-            Some(TimeSpan(within)) => worker.leave(within).await,
-            None => worker.shutdown().await,
+        if leaves_by_itself {
+            let within = leave_within.unwrap_or(LEAVE_WITHIN_DEFAULT);
+            Box::pin(worker.leave_for_good(within)).await;
+        } else if let Some(within) = leave_within {
+            Box::pin(worker.leave(within)).await;
+        } else {
+            worker.shutdown().await;
         }
     };
     tokio::select! {
@@ -90,6 +106,17 @@ pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
         () = interrupt.wait() => {}
     }
     Ok(())
+}
+
+fn left(end: DepartureEnd) -> Result<(), Failure> {
+    match end {
+        DepartureEnd::Left => Ok(()),
+        DepartureEnd::NoLeader => {
+            let message = "the worker is due to leave, and no leader has answered it";
+            Err(Failure::new("no-leader", exit::TEMPORARY, message)
+                .hint("it had no data; see the log above, and check --cluster"))
+        }
+    }
 }
 
 /// Warns if the default memory is too little for the slots of a large machine.
@@ -235,7 +262,7 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
     let identity = args.dir.join(IDENTITY_FILE);
     let had_identity = identity.exists();
     let cluster = find_masters(app, &args).await?;
-    let labels = args.label_map();
+    let labels = labels::from_flags(&args);
     let slots = args.slots_or_default();
     let slot_bytes = args.memory.bytes() / u64::from(slots);
     let in_party = args.joining.party_password_file.is_some() || args.dir.join(PARTY_FILE).exists();

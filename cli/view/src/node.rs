@@ -163,6 +163,13 @@ impl<'a> Node<'a> {
             }
             lines.push(("sandbox", text));
         }
+        if let Some(rule) = worker.labels.get(settings::LEAVES_LABEL) {
+            let mut text = rule.clone();
+            if node.drain.blocks_only_here > 0 || node.drain.segments_needed > 0 {
+                text += "; it stays until another worker has the data that is still needed";
+            }
+            lines.push(("leaves", text));
+        }
         lines.extend(self.settings.facts());
         let names = secrets(self.secrets);
         if !names.is_empty() {

@@ -17,6 +17,7 @@ mod exchanges;
 mod jobs;
 mod key_uses;
 mod keys;
+mod leaving;
 mod outputs;
 mod owner_limits;
 mod rate_limiter;

@@ -346,6 +346,17 @@ impl WorkerService for Services {
         Ok(Response::new(v1::ReportFetchFailureResponse {}))
     }
 
+    async fn leave_cluster(
+        &self,
+        request: Request<v1::LeaveClusterRequest>,
+    ) -> Result<Response<v1::LeaveClusterResponse>, Status> {
+        let leader = self.leader_for_worker()?;
+        let (caller, request) = opened(request)?;
+        let worker = self.calling_worker(&caller, request.worker)?;
+        let answer = super::leaving::leave_cluster(self, &leader, worker, &request).await?;
+        Ok(Response::new(answer))
+    }
+
     async fn leave(
         &self,
         request: Request<v1::LeaveRequest>,

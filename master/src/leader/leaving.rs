@@ -1,7 +1,8 @@
-//! Drains a worker that asks for it, because it is about to exit.
+//! Drains a worker that asks for it, because it is about to exit, and takes it from the list.
 
 use vivat_core::command::Command;
 use vivat_core::drain::{self, Left};
+use vivat_core::leaving::{self, LeaveRequest, LeaveStep};
 use vivat_core::state::Worker;
 use vivat_shared::ids::WorkerEpoch;
 
@@ -11,6 +12,46 @@ use super::{Leader, LeaderError};
 const DEADLINE_SLACK_MS: u64 = 500;
 
 impl Leader {
+    /// Proposes a worker's request to leave, if that would change something. Its attempts end
+    /// within `deadline_ms`, if there is one.
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`LeaderError`], also if the worker has left already.
+    pub async fn leave_cluster(
+        &self,
+        request: LeaveRequest,
+        deadline_ms: Option<u64>,
+    ) -> Result<(), LeaderError> {
+        let worker = request.worker;
+        self.hear(worker)?;
+        if let Some(deadline_ms) = deadline_ms {
+            self.leave(worker, deadline_ms).await?;
+        }
+        let step = self.raft.read(|state| {
+            state
+                .worker(worker.worker)
+                .map_or(LeaveStep::Wait, |known| {
+                    leaving::next_step(state, known, request)
+                })
+        });
+        if step == LeaveStep::Wait {
+            return Ok(());
+        }
+
+        self.propose_one(Command::LeaveCluster(request)).await?;
+        self.look_at_blocks();
+        self.wake_scheduler.notify_one();
+        if self
+            .raft
+            .read(|state| leaving::has_left(state, worker.worker))
+        {
+            self.data.forget_worker(worker.worker);
+            tracing::info!(worker_id = %worker.worker, "worker has left");
+        }
+        Ok(())
+    }
+
     /// Drains a worker, so that its attempts end within `deadline_ms`. Returns what the cluster
     /// still needs from it.
     ///

@@ -124,6 +124,7 @@ pub const RULES: &[(&str, &[Rule])] = &[
             ("WatchSegments", &[Worker]),
             ("ReportFetchFailure", &[Worker]),
             ("Leave", &[Worker]),
+            ("LeaveCluster", &[Worker]),
             ("AnnounceSecrets", &[Worker]),
         ],
     ),

@@ -195,6 +195,8 @@ const CHECKS: [Check; 182] = [
     message::<v1::CopySegmentsResponse>,
     message::<v1::LeaveRequest>,
     message::<v1::LeaveResponse>,
+    message::<v1::LeaveClusterRequest>,
+    message::<v1::LeaveClusterResponse>,
     message::<v1::GetUsageRequest>,
     message::<v1::GetUsageResponse>,
     message::<v1::UsageSample>,

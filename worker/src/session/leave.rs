@@ -29,7 +29,7 @@ pub(crate) async fn leave(
             let worker = *registered.borrow();
             let attempts_time = (within / 2).saturating_sub(began.elapsed());
             if let Some(worker) = worker {
-                match ask(leader, worker, attempts_time).await {
+                match ask_to_drain(leader, worker, attempts_time).await {
                     Ok(left) if left == v1::LeaveResponse::default() => return Ok(()),
                     Ok(left) => last = Some(left),
                     Err(error) if is_stale(&error) || error.refusal() == Refusal::Temporary => {}
@@ -54,7 +54,8 @@ pub(crate) async fn leave(
     }
 }
 
-async fn ask(
+/// Asks the leader to drain this worker. Its attempts may run for `attempts_time`.
+pub(crate) async fn ask_to_drain(
     leader: &LeaderClient,
     worker: WorkerEpoch,
     attempts_time: Duration,

@@ -43,7 +43,7 @@ use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::Shuffle;
 use crate::slots::Slots;
 
-pub(crate) use self::leave::leave;
+pub(crate) use self::leave::{ask_to_drain, leave};
 pub(crate) use self::peers::PeerChecks;
 pub(crate) use self::shut_out::ShutOut;
 
@@ -101,6 +101,8 @@ pub(crate) struct Session {
     pub(crate) block_report_interval: Duration,
     pub(crate) introduction: Introduction,
     pub(crate) registered: watch::Sender<Option<WorkerEpoch>>,
+    /// The epoch in which the worker is asking to leave the cluster.
+    pub(crate) leaving: watch::Receiver<Option<WorkerEpoch>>,
 }
 
 impl Session {
@@ -124,8 +126,15 @@ impl Session {
                     // elsewhere.
                     let unreported = self.attempts.read(|held| held.reports(usize::MAX).len());
                     let worker = registration.worker;
-                    tracing::warn!(%worker, unreported, "registration is stale");
                     self.attempts.change(crate::held::Held::forget_all);
+                    // The epoch may have ended because the worker has left. An error means that
+                    // the worker is being stopped.
+                    let mut leaving = self.leaving.clone();
+                    let is_stopped = leaving.wait_for(Option::is_none).await.is_err();
+                    if is_stopped {
+                        std::future::pending::<()>().await;
+                    }
+                    tracing::warn!(%worker, unreported, "registration is stale");
                 }
             }
         }

@@ -6,13 +6,13 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use vivat_client::services::Tasks;
-use vivat_client::{ClientError, Refusal};
 use vivat_files::secrets::Secrets;
 use vivat_proto::convert::secrets::announcement_to_wire;
 use vivat_proto::v1;
 use vivat_shared::secrets::{ANNOUNCEMENT_BYTES_MAX, Announcement};
 
 use super::{CALL_TIMEOUT, Registration, SEARCH_BUDGET, Session, SessionEnd, after_error};
+use crate::leader::is_unknown_call;
 
 /// How often the secrets are compared with what the leader knows.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -89,10 +89,4 @@ impl Session {
         }
         Ok(true)
     }
-}
-
-/// Returns true for the answer of an older master. With certificates, it allows no unknown call.
-fn is_unknown_call(error: &ClientError) -> bool {
-    matches!(error, ClientError::Refused(status) if status.code() == tonic::Code::Unimplemented)
-        || error.refusal() == Refusal::NotAllowed
 }

@@ -141,6 +141,13 @@ impl DatasetTracker {
         self.wake.notify_one();
     }
 
+    /// Drops what a worker has reported, because it is no longer listed.
+    pub(super) fn forget_worker(&self, worker: WorkerId) {
+        let mut seen = self.seen();
+        seen.disks.remove(&worker);
+        seen.limits.remove(&worker);
+    }
+
     /// Notes that copies of a dataset's blocks were just added to the directory.
     pub(super) fn note_recorded(&self, dataset: DatasetId) {
         self.seen().recorded.insert(dataset, Instant::now());

@@ -447,6 +447,13 @@ impl WorkerService for Service {
         Err(Status::unimplemented("as a leader of release 0.4.0"))
     }
 
+    async fn leave_cluster(
+        &self,
+        _: Request<v1::LeaveClusterRequest>,
+    ) -> Result<Response<v1::LeaveClusterResponse>, Status> {
+        Err(Status::unimplemented("as a leader of release 0.5.0"))
+    }
+
     async fn leave(
         &self,
         _: Request<v1::LeaveRequest>,
