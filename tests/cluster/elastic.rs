@@ -53,7 +53,7 @@ fn await_json(cluster: &Cluster, line: &str, wanted: impl Fn(&Value) -> bool) {
 #[test]
 fn command_with_local_files_wants_a_worker_also_from_a_new_leader_and_then_runs() {
     let mut cluster = Cluster::start(NO_WORKERS);
-    write_inputs(&cluster, 1);
+    fs::write(cluster.path("in"), "hello\n").expect("the test owns it");
     let mut client = start_client(&cluster, &words("run word-count in --output out"));
     let one = json!([{"needs": "", "slots_wanted": 1, "slots_live": 0}]);
     await_json(&cluster, "cluster demand", |rows| *rows == one);
@@ -69,7 +69,7 @@ fn command_with_local_files_wants_a_worker_also_from_a_new_leader_and_then_runs(
     fs::create_dir(&closed).expect("the test owns it");
     cluster.add_worker_with(&[&format!("--files={}", closed.display())]);
     assert!(client.await_end(DEADLINE).success(), "{}", client.log());
-    assert_eq!(output_bytes(&cluster.path("out")), b"000\t1\n");
+    assert_eq!(output_bytes(&cluster.path("out")), b"hello\t1\n");
 }
 
 #[test]
@@ -114,10 +114,8 @@ fn start_loop(cluster: &Cluster) -> Process {
         .env("PATH", format!("{}:{path}", binaries.display()))
         .env("VIVAT_CLUSTER", cluster.addresses())
         // Without a sandbox, commands can record their calls.
-        .args(words(
-            "-x grow.sh --leave-after 20s --slots 1 --sandbox off",
-        ))
-        .arg(format!("--parent={}", std::process::id()));
+        .arg("-c")
+        .arg("exec sh -x grow.sh --leave-after 20s --slots 1 --sandbox off --parent $$");
     Process::spawn("loop", shell, &cluster.path("loop.log"))
 }
 
@@ -164,13 +162,7 @@ fn run_join(cluster: &Cluster) {
         fs::write(cluster.path(name), lines.join("\n") + "\n").expect("the test owns it");
     }
     let output = format!("--output=file://{}", cluster.path("joined").display());
-    cluster.run(&[
-        "sql",
-        JOIN,
-        &output,
-        "--output-format=csv",
-        "--split-size=16KiB",
-    ]);
+    cluster.run(&["sql", JOIN, &output, "--split-size=16KiB"]);
     let result = String::from_utf8(output_bytes(&cluster.path("joined"))).expect("it is text");
     let rows = result.lines().filter(|line| *line != "region,n,total");
     assert_eq!(rows.collect::<Vec<_>>(), JOINED);

@@ -49,7 +49,7 @@ pub fn slot_demand(
             && let Some(row) = rows.for_needs(needs.unwrap_or_default())
         {
             row.add_job(state, job, active, age_ms);
-            *held_by_owner.entry(job.owner.as_ref()).or_default() += row.slots_held(active);
+            *held_by_owner.entry(job.owner.as_ref()).or_default() += job.slots_held();
         }
     }
     for needs in awaited {
@@ -145,13 +145,6 @@ impl<'a> Row<'a> {
         self.needs.get(CORES).max(1)
     }
 
-    fn slots_held(&self, active: &Active) -> u64 {
-        match active.phase {
-            Phase::Plan | Phase::Close | Phase::Commit => 0,
-            Phase::Work => u64::from(active.running) * self.slots_per_task(),
-        }
-    }
-
     /// Returns how many slots of a worker such tasks can fill: with one GPU, those of one task.
     fn slots_on(&self, worker: &Worker) -> u64 {
         let resources = Resources::from_labels(&worker.info.labels);
@@ -184,10 +177,9 @@ impl<'a> Row<'a> {
             }
         };
 
-        let held = self.slots_held(active);
         let slots = self.owners.entry(job.owner.as_ref()).or_default();
         slots.wanted += wanted;
-        slots.held += held;
+        slots.held += job.slots_held();
     }
 
     /// Returns false if the job needs secrets or the files of a machine that no live worker has.
