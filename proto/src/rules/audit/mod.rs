@@ -54,6 +54,13 @@ pub const AUDITS: &[(&str, &[Method])] = &[
         &[("FindKey", ReadOnly), ("ListKeyUsage", ReadOnly)],
     ),
     (
+        "vivat.v1.LimitService",
+        &[
+            ("SetLimits", Line(objects::set_limits)),
+            ("ListLimits", ReadOnly),
+        ],
+    ),
+    (
         "vivat.v1.ScheduleService",
         &[
             ("PutSchedule", Line(objects::put_schedule)),
@@ -71,6 +78,11 @@ pub const AUDITS: &[(&str, &[Method])] = &[
             ("GetClusterStatus", ReadOnly),
             ("ListWorkers", ReadOnly),
             ("GetUsage", ReadOnly),
+            ("GetDemand", ReadOnly),
+            (
+                "WantWorker",
+                Silent("polled by a waiting command; nothing is stored"),
+            ),
             ("TransferLeader", Line(objects::transfer_leader)),
             ("CommitNoop", Silent("the entry is empty")),
             ("DrainWorker", Line(objects::drain_worker)),
@@ -124,6 +136,10 @@ pub const AUDITS: &[(&str, &[Method])] = &[
             ("ReportFetchFailure", ROUTINE),
             (
                 "Leave",
+                Silent("polled; the leader logs once that the worker leaves"),
+            ),
+            (
+                "LeaveCluster",
                 Silent("polled; the leader logs once that the worker leaves"),
             ),
             ("AnnounceSecrets", ROUTINE),

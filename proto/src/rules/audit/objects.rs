@@ -253,3 +253,12 @@ pub(super) fn revoke_key(call: Messages<'_>) -> Option<Object> {
         .with("revoked", request.revoked);
     Some(object)
 }
+
+/// The default limits have no name. An empty limit stays as it was.
+pub(super) fn set_limits(call: Messages<'_>) -> Option<Object> {
+    let request: v1::SetLimitsRequest = call.decode_request()?;
+    let object = Object::from_name(&request.owner)
+        .with("slots", request.slots)
+        .with("disk", request.disk);
+    Some(object)
+}
