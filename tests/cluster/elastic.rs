@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::faults::{await_true, leader_of};
 use crate::harness::{
     Cluster, DEADLINE, Process, Setup, Shape, command, command_of, describe, output_bytes, parse,
-    web,
+    vivat, web,
 };
 use crate::programs::ROOT;
 
@@ -163,8 +163,16 @@ fn run_join(cluster: &Cluster) {
     }
     let output = format!("--output=file://{}", cluster.path("joined").display());
     cluster.run(&["sql", JOIN, &output, "--split-size=16KiB"]);
-    let result = String::from_utf8(output_bytes(&cluster.path("joined"))).expect("it is text");
-    let rows = result.lines().filter(|line| *line != "region,n,total");
+
+    let read = [
+        "sql",
+        "from 'joined' order by region",
+        "--output-format=csv",
+    ];
+    let result = vivat(cluster.dir(), None, &read);
+    assert!(result.status.success(), "{}", describe(&result));
+    let result = String::from_utf8(result.stdout).expect("it is text");
+    let rows = result.lines().skip(1);
     assert_eq!(rows.collect::<Vec<_>>(), JOINED);
 }
 
