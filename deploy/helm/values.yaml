@@ -54,6 +54,12 @@ secrets:
 # secrets. Import the dashboard by hand.
 components: []
 
+# For the component autoscaling: the fewest and the most workers. The volumes of the fewest must hold
+# all datasets with their copies.
+autoscaling:
+  minReplicas: 3
+  maxReplicas: 20
+
 # For the component ingress: the name under which browsers find the page, and the cluster issuer of
 # cert-manager that certifies it.
 ingress:

@@ -40,10 +40,13 @@ fn chart_makes_the_objects_of_the_base_unless_values_say_otherwise() {
     assert_chart_equals_base(&json!({}), &[]);
 }
 
-/// Helm cannot apply the component's patch, so the chart repeats it.
+/// Helm cannot apply the components' patches, so the chart repeats them.
 #[test]
-fn chart_mounts_the_secrets_of_jobs_as_the_component_does() {
-    assert_chart_equals_base(&json!({"components": ["secrets"]}), &["secrets"]);
+fn chart_changes_workers_as_the_components_do() {
+    let components = ["autoscaling", "secrets"];
+    // The values of release 0.5.0 lack `autoscaling`.
+    let values = json!({"components": components, "autoscaling": null});
+    assert_chart_equals_base(&values, &components);
 }
 
 fn assert_chart_equals_base(values: &Value, components: &[&str]) {
@@ -65,6 +68,7 @@ fn values_of_the_chart_reach_its_objects() {
         "masters": {"storage": "20Gi", "memory": "2Gi"},
         "workers": {"replicas": 5, "storage": "500Gi", "slots": 4, "memoryMiB": 2048},
         "secrets": {"party": "guests"},
+        "autoscaling": {"maxReplicas": 50},
         "components": ["autoscaling", "backup", "monitoring", "secrets"],
     });
     let Some(chart) = Rendered::chart(&values) else {
@@ -93,6 +97,10 @@ fn values_of_the_chart_reach_its_objects() {
     );
     let workers = &chart.one("StatefulSet", "vivat-worker")["spec"];
     assert_eq!(workers["replicas"], 5);
+    let scaler = &chart.one("HorizontalPodAutoscaler", "vivat-worker")["spec"];
+    assert_eq!(scaler["maxReplicas"], 50);
+    let target = &scaler["metrics"][0]["external"]["target"];
+    assert_eq!(target["averageValue"], "4");
     let volumes = &workers["template"]["spec"]["volumes"];
     assert!(volumes.to_string().contains("\"guests\""), "{volumes}");
     for container in chart.pods().flat_map(|(_, pod)| containers(pod)) {

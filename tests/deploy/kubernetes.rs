@@ -223,16 +223,29 @@ fn images_that_are_there_are_not_asked_for_elsewhere() {
 
 /// A worker may hold the only copy of a block.
 #[test]
-fn autoscaler_adds_workers_and_removes_none() {
-    let folder = crate::path("deploy/k8s/components/autoscaling");
-    let Some(rendered) = Rendered::folder(&folder) else {
+fn autoscaler_removes_one_worker_at_a_time_and_keeps_its_volume() {
+    let Some(rendered) = Rendered::base_with(&["autoscaling"]) else {
         return;
     };
     assert_eq!(rendered.objections(), "");
     let scaler = &rendered.one("HorizontalPodAutoscaler", "vivat-worker")["spec"];
     assert_eq!(scaler["scaleTargetRef"]["kind"], "StatefulSet");
     assert_eq!(scaler["scaleTargetRef"]["name"], "vivat-worker");
-    assert_eq!(scaler["behavior"]["scaleDown"]["selectPolicy"], "Disabled");
+    let policies = &scaler["behavior"]["scaleDown"]["policies"];
+    let period_s = policies[0]["periodSeconds"].as_u64().unwrap();
+    let one_pod = json!([{"type": "Pods", "value": 1, "periodSeconds": period_s}]);
+    assert_eq!(*policies, one_pod);
+
+    let set = &rendered.one("StatefulSet", "vivat-worker")["spec"];
+    let retention = &set["persistentVolumeClaimRetentionPolicy"];
+    assert_eq!(retention["whenScaled"], "Retain");
+    let pod = &set["template"]["spec"];
+    let grace_s = pod["terminationGracePeriodSeconds"].as_u64().unwrap();
+    assert!(grace_s < period_s);
+    let within = format!("{}s", grace_s - 15);
+    let leave = json!({"name": "VIVAT_WORKER_LEAVE_WITHIN", "value": within});
+    let variables = pod["containers"][0]["env"].as_array().unwrap();
+    assert!(variables.contains(&leave), "{variables:?}");
 }
 
 #[test]

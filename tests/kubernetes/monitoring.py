@@ -1,15 +1,18 @@
-"""Lets Prometheus scrape every pod as the ServiceMonitors say, and promtool test the alarms."""
+"""Lets Prometheus scrape every pod as the ServiceMonitors say, and promtool test the rules."""
 
 import base64
 import json
+import re
 import subprocess
 import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 from urllib.request import urlopen
 
 FOLDER = "deploy/k8s/components/monitoring"
+AUTOSCALER = Path("deploy/k8s/components/autoscaling/autoscaler.yaml")
 ADDRESS = "127.0.0.1:9090"
 
 
@@ -104,6 +107,49 @@ def check_alarms() -> None:
     subprocess.check_call(["promtool", "test", "rules", "cases.json"])
 
 
+def adapter_queries() -> list[str]:
+    """Returns the queries in the autoscaler's comment, filled in as the adapter does it."""
+    rules = " ".join(re.findall(r"(?m)^#   +(.*)", AUTOSCALER.read_text()))
+    found = re.findall(r"'(\w+).*?metricsQuery: (?:>-)?(.*?)(?:- seriesQuery|$)", rules)
+    return [
+        query.replace("<<.Series>>", name).replace("<<.LabelMatchers>>", 'namespace=""')
+        for name, query in found
+    ]
+
+
+def check_autoscaler() -> None:
+    demand, brake = adapter_queries()
+    wanted, running = "vivat_master_slots_wanted", "vivat_worker_attempts_running"
+    leads = {"vivat_master_leads": "1+0x20"}
+    cases = [
+        (demand, {wanted: "6+0x20", wanted + '{needs="gpu=1"}': "50+0x20"}, [6]),
+        (demand, {wanted: "6+0x18 stale"}, [6]),
+        (demand, {wanted: "6 stale"}, []),
+        (brake, {**leads, running: "1+0x9 0 1+0x9"}, [0]),
+        (brake, {**leads, running: "1+0x20"}, []),
+        (brake, {**leads, 'vivat_master_workers{state="stopped"}': "1+0x20"}, [0]),
+        (brake, {**leads, 'vivat_master_workers{state="draining"}': "1+0x20"}, []),
+        (brake, {**leads, 'vivat_master_workers{state="lost"}': "1+0x20"}, []),
+        (brake, {"vivat_master_leads": "0+0x20"}, []),
+    ]
+    tests = [
+        {
+            "interval": "15s",
+            "input_series": [{"series": it, "values": series[it]} for it in series],
+            "promql_expr_test": [
+                {
+                    "expr": query,
+                    "eval_time": "5m",
+                    "exp_samples": [{"labels": "{}", "value": it} for it in values],
+                }
+            ],
+        }
+        for query, series, values in cases
+    ]
+    Path("cases.json").write_text(json.dumps({"tests": tests}))
+    subprocess.check_call(["promtool", "test", "rules", "cases.json"])
+
+
 def check_scraping() -> None:
     configs = list(map(scrape_config, specs("service-monitor.yaml")))
     Path("scrape.json").write_text(json.dumps({"scrape_configs": configs}))
@@ -112,10 +158,13 @@ def check_scraping() -> None:
         try:
             await_series("up==1", 6)
             await_series("vivat_master_authority_expiry_timestamp_seconds", 3)
+            for query in adapter_queries():
+                await_series(quote(query), 1)
         finally:
             server.terminate()
 
 
 if __name__ == "__main__":
     check_alarms()
+    check_autoscaler()
     check_scraping()

@@ -42,6 +42,15 @@
       {{- $memory := printf "%dMi" (add $workers.memoryMiB 256 $commands) }}
       {{- $resources := dict "cpu" (toString $workers.slots) "memory" $memory }}
       {{- $_ := set $container "resources" (dict "requests" $resources "limits" $resources) }}
+      {{- if has "autoscaling" $values.components }}
+        {{- /* The patch of components/autoscaling. */}}
+        {{- $_ := set $template.spec "terminationGracePeriodSeconds" 615 }}
+        {{- range $container.env }}
+          {{- if eq .name "VIVAT_WORKER_LEAVE_WITHIN" }}
+            {{- $_ := set . "value" "600s" }}
+          {{- end }}
+        {{- end }}
+      {{- end }}
       {{- $credentials := toString (dig "ownCredentials" "share" $workers) }}
       {{- if eq $credentials "keep" }}
         {{- $variable := dict "name" "VIVAT_WORKER_OWN_CREDENTIALS" "value" $credentials }}
@@ -54,6 +63,14 @@
     {{- /* Other settings restart the pods, one by one. */}}
     {{- $sum := get .settings $name | sha256sum }}
     {{- $_ := set $template.metadata "annotations" (dict "vivat/settings" $sum) }}
+  {{- end }}
+
+  {{- if eq $object.kind "HorizontalPodAutoscaler" }}
+    {{- $_ := set (first $spec.metrics).external.target "averageValue" (toString $values.workers.slots) }}
+    {{- /* With --reuse-values, an older release has no such values. */}}
+    {{- range $key, $count := pick (default dict $values.autoscaling) "minReplicas" "maxReplicas" }}
+      {{- $_ := set $spec $key (int $count) }}
+    {{- end }}
   {{- end }}
 
   {{- if eq $object.kind "Ingress" }}

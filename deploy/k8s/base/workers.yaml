@@ -46,6 +46,8 @@ spec:
           image: vivat-worker
           imagePullPolicy: IfNotPresent
           env:
+            - name: VIVAT_WORKER_LEAVE_WITHIN
+              value: 45s
             - name: POD_NAME
               valueFrom:
                 fieldRef:
@@ -56,8 +58,6 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
-            - name: VIVAT_WORKER_LEAVE_WITHIN
-              value: 45s
             - name: VIVAT_CONFIG
               value: /etc/vivat/worker.toml
             # At its first start it gets an identity, which stays on its disk.
