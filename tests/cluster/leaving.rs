@@ -149,10 +149,6 @@ fn count_listed(cluster: &Cluster) -> usize {
     nodes.as_array().expect("a list").len()
 }
 
-fn await_log(cluster: &mut Cluster, index: usize, text: &str) {
-    await_true(text, || cluster.worker(index).log().contains(text));
-}
-
 fn await_leaving(cluster: &mut Cluster, index: usize) {
     let worker = cluster.worker(index);
     assert!(worker.await_end(DEADLINE).success(), "{}", worker.log());
@@ -167,14 +163,16 @@ fn await_leaving(cluster: &mut Cluster, index: usize) {
 fn replace_first(cluster: &mut Cluster, flag: &str) -> usize {
     cluster.worker(0).terminate();
     let next = cluster.add_worker_with(&[flag]);
-    await_true("the first worker has left", || {
+    await_true("the new worker stays for the dataset", || {
         // On a busy machine, the new one may leave before it gets the dataset.
         if cluster.worker(next).exit_status().is_some() {
             cluster.restart_worker(next);
         }
-        cluster.worker(0).exit_status().is_some()
+        cluster
+            .worker(next)
+            .log()
+            .contains("no other worker has taken over")
     });
-    await_leaving(cluster, 0);
     next
 }
 
@@ -182,7 +180,7 @@ fn replace_first(cluster: &mut Cluster, flag: &str) -> usize {
 fn idle_worker_with_the_last_copy_works_on_and_leaves_once_only_logs_are_left() {
     let mut cluster = start_leaving(1, "--leave-after=24h");
     let idle = replace_first(&mut cluster, "--leave-when-idle=2s");
-    await_log(&mut cluster, idle, "no other worker has taken over");
+    await_leaving(&mut cluster, 0);
     let command = [
         "each",
         "vivat://a",
@@ -211,11 +209,11 @@ fn idle_worker_with_the_last_copy_works_on_and_leaves_once_only_logs_are_left() 
 fn worker_past_its_time_waits_for_a_new_one_although_the_leader_dies() {
     let mut cluster = start_leaving(3, "--leave-when-idle=24h");
     let late = replace_first(&mut cluster, "--leave-after=4s");
-    await_log(&mut cluster, late, "no other worker has taken over");
 
     let kill = cluster.kill_leader();
     cluster.add_worker();
     cluster.await_other_leader(kill);
+    await_leaving(&mut cluster, 0);
     await_leaving(&mut cluster, late);
     assert_eq!(count_listed(&cluster), 1);
     assert_eq!(cluster.run(&["data", "cat", "a"]), b"one\n");
