@@ -77,6 +77,7 @@ mod outages;
 mod outputs;
 mod own_output;
 mod own_workers;
+mod owner_slots;
 mod owners;
 mod pages;
 mod passed_over;

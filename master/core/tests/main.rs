@@ -9,6 +9,7 @@ mod leaving;
 mod limits;
 mod million;
 mod model;
+mod owner_slots;
 mod released;
 mod schedules;
 mod script;

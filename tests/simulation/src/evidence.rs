@@ -97,4 +97,5 @@ vivat_testkit::facts! {
     BroadcastStored,
     LeaderDiedInClose,
     JobWaitedForWorkers,
+    JobWaitedForOwnerLimit,
 }

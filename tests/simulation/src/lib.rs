@@ -28,7 +28,7 @@ mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-pub use evidence::Evidence;
+pub use evidence::{Evidence, Fact};
 pub use oracle::Violation;
 pub use world::Run;
 

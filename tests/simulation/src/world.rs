@@ -60,6 +60,8 @@ pub struct World {
     pub oracle: Oracle,
     /// The level that all masters of this run can read.
     pub level: Level,
+    /// True if an admin limits the slots of all jobs together.
+    pub has_slot_limit: bool,
     /// True while faults are injected.
     pub faulty: bool,
     pub healed_at_ms: u64,
@@ -91,6 +93,7 @@ impl World {
                 1 => Level(1),
                 _ => Level::NEWEST,
             },
+            has_slot_limit: seed % 8 == 2,
             faulty: true,
             healed_at_ms: 0,
             openings: 0,

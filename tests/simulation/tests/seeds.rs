@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::Mutex;
 
-use vivat_simulation::{Evidence, describe, run};
+use vivat_simulation::{Evidence, Fact, describe, run};
 use vivat_testkit::seeds::{of_simulation, side_by_side};
 
 /// Number of seeds in a run. `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED`
@@ -43,6 +43,7 @@ fn no_seed_breaks_an_invariant_or_leaves_a_job_without_an_end() {
     let count = seeds.end - seeds.start;
     let (evidence, failures) = run_all(seeds);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(count < SEEDS || evidence.count(Fact::JobWaitedForOwnerLimit) > 0);
     // A few seeds may miss a rare fault, many may not.
     if count >= WHOLE_SEEDS {
         let missing = evidence.missing();

@@ -12,6 +12,7 @@ mod drained;
 mod events;
 mod forecast;
 mod outcomes;
+mod owner_slots;
 mod reuse;
 mod world;
 

@@ -14,6 +14,7 @@ pub mod details;
 mod faults;
 mod leaving;
 mod maps;
+mod owner_limits;
 mod render;
 mod schedules;
 mod seats;
@@ -149,6 +150,7 @@ impl Runner {
         let command = admission::command(&words)
             .or_else(|| self.data_command(&words))
             .or_else(|| seats::command(&words, &self.state))
+            .or_else(|| owner_limits::command(&words))
             .or_else(|| sharing::command(&words))
             .or_else(|| schedules::command(&words, &self.state))
             .or_else(|| self.announcement(&words))

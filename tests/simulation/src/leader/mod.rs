@@ -10,6 +10,7 @@ mod data;
 mod reuse;
 mod serve;
 mod sessions;
+mod slot_limit;
 mod work;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -317,6 +317,7 @@ impl World {
         self.do_data(at);
         self.hand_over(at);
         self.drop_kept_tasks(at);
+        super::slot_limit::change(self, at);
         self.schedule(at);
         self.leader_timer(TICK_MS, at, opening, LeaderTimer::Tick);
     }
