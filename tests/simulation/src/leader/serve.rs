@@ -313,11 +313,10 @@ fn to_propose(body: Request) -> (Question, Vec<Command>) {
             first,
             block,
         } => {
-            let blocks = vec![block];
             let append = DataCommand::AppendBlocks {
                 dataset,
                 first,
-                blocks,
+                blocks: vec![block],
             };
             append.into()
         }
