@@ -455,6 +455,10 @@ class Cluster:
         """Returns descriptions of the workers."""
         return self._command.json("node", "list")  # type: ignore[no-any-return]
 
+    def limits(self) -> dict[str, Any]:
+        """Returns the limits on slots and stored bytes, with your use; for an admin, all use."""
+        return self._command.json("cluster", "limit")  # type: ignore[no-any-return]
+
     def demand(self) -> list[dict[str, Any]]:
         """Returns the wanted and the live slots for each kind of needs, first for none."""
         return self._command.json("cluster", "demand")  # type: ignore[no-any-return]
