@@ -25,8 +25,8 @@ fn planned(splits: u32, jobs: &[&str]) -> Runner {
         &mut runner,
         "open 1
         raise-level 5
-        register alpha slots=8 resources=cores=8 features=task.needs
-        register beta slots=8 resources=cores=8 features=task.needs",
+        register alpha slots=8 resources=cores=8 vivat=0.5.0 features=task.needs
+        register beta slots=8 resources=cores=8 vivat=0.5.0 features=task.needs",
     );
     for (number, job) in (1..).zip(jobs) {
         let lines = format!(
