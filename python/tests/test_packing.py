@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import os
 import shutil
-import site
 import sqlite3
 import subprocess
 import sys
@@ -18,7 +17,6 @@ import pytest
 from conftest import BOOKS
 
 import vivat
-from vivat import packing
 from vivat.packing import pack
 
 
@@ -35,32 +33,6 @@ def test_function_runs_if_cloudpickle_is_on_the_pythonpath(tmp_path: Path) -> No
         [sys.executable, "-c", script], env={**os.environ, "PYTHONPATH": path}, text=True
     )
     assert printed == "[2, 3]\n"
-
-
-def test_packages_of_other_environments_are_not_own_code(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    folders = {
-        "of_system": "system/dist-packages",
-        "of_path_line": "base/site-packages",
-        "of_import_line": "overlay/site-packages",
-        "own_editable": "project/src",
-        # Only the script has this folder in its path, so a task would not find the module.
-        "own_vendored": "vendor/site-packages",
-    }
-    for module, folder in folders.items():
-        (tmp_path / folder).mkdir(parents=True)
-        (tmp_path / folder / f"{module}.py").touch()
-        monkeypatch.syspath_prepend(tmp_path / folder)
-    system = tmp_path / folders["of_system"]
-    (system / "more.pth").write_text(
-        f"../../base/site-packages/\n{tmp_path}/project/src\n# {tmp_path}/vendor/site-packages\n"
-        f"import site; site.addsitedir('{tmp_path}/overlay/site-packages')\n"
-    )
-    monkeypatch.setattr(site, "getsitepackages", lambda: [str(system)])
-    monkeypatch.setattr(packing, "_installed", packing._installed.__wrapped__)
-
-    assert list(filter(packing.is_own, folders)) == ["own_editable", "own_vendored"]
 
 
 def test_modules_that_functions_import_when_they_run_travel(

@@ -8,7 +8,6 @@ import subprocess
 import sys
 from operator import itemgetter
 from pathlib import Path
-from threading import Semaphore, Thread
 from typing import Any
 
 import pytest
@@ -16,7 +15,7 @@ from conftest import ROOT
 from waiting import wait_until
 
 import vivat
-from vivat import janitor, listing, packing
+from vivat import listing, packing
 from vivat.command import Command, binary
 
 # The fork outlives the script, and keeps its pipes to the command line open.
@@ -86,20 +85,6 @@ def test_workers_are_listed_once_for_a_call_and_its_next_rounds() -> None:
     with listing.shared(is_next_round=True):
         listing.workers_of("cluster", lambda: asked.append(None))
     assert len(asked) == 2
-
-
-@pytest.mark.parametrize("free_slots", [0, 1])
-def test_janitor_gives_up_if_commands_hang(
-    free_slots: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(janitor, "_commands", Semaphore(free_slots))
-    monkeypatch.setattr(janitor, "_QUEUE_SECONDS_MAX", 0.01)
-    monkeypatch.setattr(janitor, "_COMMAND_SECONDS_MAX", 0.01)
-    monkeypatch.setitem(janitor._RETRY_SECONDS, janitor._UNAVAILABLE, 0.01)
-    command = {"words": ["sh", "-c", "exec sleep 120"], "environment": None, "directory": "/"}
-    removal = Thread(target=janitor._Leftover("vivat://side", command).remove, daemon=True)
-    removal.start()
-    wait_until(lambda: not removal.is_alive(), "the end of the removal")
 
 
 @pytest.mark.parametrize("order", ["wrapper", "fork"])

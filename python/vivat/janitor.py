@@ -12,6 +12,7 @@ import shutil
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from threading import Semaphore, Thread
 from typing import Any
 
@@ -21,7 +22,6 @@ _NOT_FOUND, _CONFLICT, _UNAVAILABLE = 3, 4, 5
 _RETRY_SECONDS = {_NOT_FOUND: 120, _CONFLICT: 24 * 3600, _UNAVAILABLE: 120}
 _PAUSE_SECONDS_MAX = 30
 _COMMAND_SECONDS_MAX = 120
-_QUEUE_SECONDS_MAX = 60
 _commands = Semaphore(4)
 
 
@@ -67,10 +67,7 @@ class _Leftover:
 
     def _run(self, *words: str) -> tuple[int, bytes]:
         directory = self._command["directory"]
-        # If the cluster is gone, each command is slow, and many datasets make a long queue.
-        if not _commands.acquire(timeout=_QUEUE_SECONDS_MAX):
-            return _UNAVAILABLE, b""
-        try:
+        with _commands, suppress(subprocess.TimeoutExpired):
             ended = subprocess.run(
                 [*self._command["words"], "--print=json", *words],
                 stdin=subprocess.DEVNULL,
@@ -80,10 +77,7 @@ class _Leftover:
                 timeout=_COMMAND_SECONDS_MAX,
             )
             return ended.returncode, ended.stdout
-        except subprocess.TimeoutExpired:
-            return _UNAVAILABLE, b""
-        finally:
-            _commands.release()
+        return _UNAVAILABLE, b""
 
 
 def _main() -> None:

@@ -7,12 +7,10 @@ modules with their data files. Packages installed with pip are left out: workers
 from __future__ import annotations
 
 import ast
-import glob
 import importlib.util
 import io
 import marshal
 import os
-import re
 import site
 import sys
 import sysconfig
@@ -262,34 +260,8 @@ def _spec(name: str) -> ModuleSpec | None:
 def _installed() -> tuple[str, ...]:
     """Returns the directories of installed modules, which are not sent to workers."""
     paths = [sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib")]
-    paths += [site.getusersitepackages(), *site.getsitepackages()]
-    found: set[str] = set()
-    while paths:
-        path = os.path.realpath(paths.pop())
-        if path not in found:
-            found.add(path)
-            paths += _linked_sites(path)
-    return tuple(found)
-
-
-def _linked_sites(directory: str) -> Iterator[str]:
-    """Yields the directories of other environments that the `.pth` files of this one name.
-
-    An editable install names the user's project there, which must still be sent. So must the
-    directories of `PYTHONPATH`, whatever their names: a task does not get that variable.
-    """
-    for file in glob.glob(os.path.join(glob.escape(directory), "*.pth")):
-        try:
-            lines = os.fsdecode(Path(file).read_bytes()).splitlines()
-        except OSError:
-            # Python skips such a file, too.
-            continue
-        for line in lines:
-            # A line is a path, or code like `import site; site.addsitedir("PATH")`.
-            paths = re.split("[\"']", line) if line.startswith("import ") else [line.rstrip()]
-            for path in paths:
-                if Path(path).name in ("site-packages", "dist-packages"):
-                    yield os.path.join(directory, path)
+    paths.append(site.getusersitepackages())
+    return tuple(os.path.realpath(path) for path in paths)
 
 
 def is_own(module: str) -> bool:
