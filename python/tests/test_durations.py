@@ -25,6 +25,7 @@ QUERIES = [
         select {parts("x", "y", "(select max(x) from w)")} from w""",
     f""", w as (select d * 3 x, coalesce(d, interval 50 hour) y, d - interval 22 hour z from spans)
         select {parts("x", "y", "z")} from w""",
+    "select hour(x) from (select d * 3 x from spans t) t",
     """, v as (select n, d * 3 x from spans), w as (select n, x + x y from v order by n limit 3)
         select hour(y), sum(day(y)) from range(9) r(n) left join w using (n)
         where hour(y) > 24 or y is null group by all""",

@@ -30,32 +30,34 @@ pub(super) fn replace_guesses(plan: LogicalPlan, coercion: &Coercion) -> Result<
 
     let mut pass = DayColumns {
         coercion,
-        repeated_tables: BTreeSet::new(),
-        count: 0,
+        repeated_tables: Vec::new(),
+        added_columns: 0,
     };
-    let mut seen = BTreeSet::new();
+    let mut seen = Vec::new();
     plan.apply_with_subqueries(|operator| {
-        if let LogicalPlan::SubqueryAlias(table) = operator
-            && !seen.insert(table.alias.table().to_owned())
-        {
-            pass.repeated_tables.insert(table.alias.table().to_owned());
+        if matches!(operator, LogicalPlan::SubqueryAlias(_)) {
+            if seen.contains(operator) {
+                pass.repeated_tables.push(operator.clone());
+            } else {
+                seen.push(operator.clone());
+            }
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    pass.plan(plan)
+    pass.rewrite(plan)
 }
 
 struct DayColumns<'c> {
     coercion: &'c Coercion,
     /// The copies of these tables must stay equal, or they would not be computed once.
-    repeated_tables: BTreeSet<String>,
+    repeated_tables: Vec<LogicalPlan>,
     /// Numbers the new columns.
-    count: usize,
+    added_columns: usize,
 }
 
 impl DayColumns<'_> {
     /// Works from the top down, because a new column may have guesses of its own.
-    fn plan(&mut self, mut plan: LogicalPlan) -> Result<LogicalPlan> {
+    fn rewrite(&mut self, mut plan: LogicalPlan) -> Result<LogicalPlan> {
         if self.is_repeated(&plan) {
             return Ok(plan);
         }
@@ -74,7 +76,7 @@ impl DayColumns<'_> {
             other => replace(other),
         })?;
 
-        let mut rewrite = |below| self.plan(below).map(Transformed::yes);
+        let mut rewrite = |below| self.rewrite(below).map(Transformed::yes);
         let plan = rewritten.data.map_subqueries(&mut rewrite)?.data;
         let plan = plan.rewrite_children(&mut rewrite)?.data;
         if replaced.is_empty() || !matches!(plan, LogicalPlan::Filter(_)) {
@@ -106,8 +108,8 @@ impl DayColumns<'_> {
             _ => return Ok(added),
         };
         for column in guessed {
-            self.count += 1;
-            let name = format!("__days_{}", self.count);
+            self.added_columns += 1;
+            let name = format!("__days_{}", self.added_columns);
             let position = input.schema().index_of_column(&column)?;
             if let Some(wider) = self.with_column(input, position, &name)? {
                 let field = wider
@@ -166,8 +168,7 @@ impl DayColumns<'_> {
     }
 
     fn is_repeated(&self, plan: &LogicalPlan) -> bool {
-        matches!(plan, LogicalPlan::SubqueryAlias(table)
-            if self.repeated_tables.contains(table.alias.table()))
+        self.repeated_tables.contains(plan)
     }
 }
 
