@@ -20,6 +20,7 @@ mod datasets;
 mod delta_loads;
 mod delta_reading;
 mod details;
+mod disk_limits;
 mod disk_load;
 mod disk_mounts;
 mod each;

@@ -15,6 +15,7 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::job::OutputLocation;
 use vivat_shared::quantity::describe_bytes;
+use vivat_shared::task_settings::writes_files;
 
 use crate::command::Rejection;
 use crate::state::{Dataset, DatasetOutput, Job, Lifetime, State};
@@ -277,10 +278,14 @@ fn charges(state: &State) -> impl Iterator<Item = Charge<'_>> {
     datasets.chain(results)
 }
 
-/// Returns the output of a job's current round, unless a later step or stage follows.
+/// Returns the output of a job's current round, unless it is only an intermediate one.
 fn result_output(job: &Job) -> Option<&DatasetOutput> {
     let active = job.active()?;
-    if usize::from(active.round().id.step) + 1 < job.spec.steps.len() || active.is_inner_stage() {
+    if usize::from(active.round().id.step) + 1 < job.spec.steps.len() {
+        return None;
+    }
+    // Files with names of their own are all in a first stage. The second one only copies them.
+    if active.is_inner_stage() && !writes_files(&job.spec) {
         return None;
     }
     active.output.as_ref()

@@ -3,6 +3,7 @@
 mod blocks;
 mod constant_load;
 mod demand;
+mod disk_limits;
 mod kept_stages;
 mod keys;
 mod leaving;

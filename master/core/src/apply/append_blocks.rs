@@ -3,9 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use vivat_shared::caller::Caller;
 use vivat_shared::dataset::{BlockSummary, ReplicatedBlock};
-use vivat_shared::identity::Role;
 use vivat_shared::ids::{DatasetId, WorkerId};
 use vivat_shared::limits::{BLOCKS_APPENDED_MAX, BLOCKS_MAX, REPLICAS_MAX};
 
@@ -27,7 +25,7 @@ pub(super) fn apply(
         return Err(not_yours(dataset));
     }
     check(state, known, first, blocks)?;
-    check_disk_limit(state, &context.caller, known, first, blocks)?;
+    check_disk_limit(state, known, first, blocks)?;
     let present: Vec<ReplicatedBlock> = blocks
         .iter()
         .map(|block| known_holders(state, block))
@@ -103,7 +101,6 @@ fn check(
 /// Refuses new blocks beyond the owner's limit. A repeated call has none, and so passes (S5).
 fn check_disk_limit(
     state: &State,
-    caller: &Caller,
     known: &Dataset,
     first: u32,
     blocks: &[ReplicatedBlock],
@@ -111,9 +108,7 @@ fn check_disk_limit(
     let recorded = known.blocks.len().saturating_sub(first) as usize;
     let new_blocks = blocks.iter().skip(recorded);
     let more_bytes: u64 = new_blocks.map(|block| block.summary.bytes).sum();
-    // The default limit must not stop masters from storing the history of jobs.
-    let is_master = matches!(caller, Caller::Known(identity) if identity.role == Role::Master);
-    if more_bytes > 0 && !is_master {
+    if more_bytes > 0 {
         stored::check_open(state, known, more_bytes)?;
     }
     Ok(())

@@ -60,9 +60,7 @@ pub(super) fn apply(
     let known = open_dataset(state, dataset)?;
     check(known, seal)?;
     // The blocks were checked, but against another owner's limit if a share has changed since.
-    if known.owner.is_some() {
-        stored::check_open(state, known, 0)?;
-    }
+    stored::check_open(state, known, 0)?;
     if let Some(former) = if_taken.check(state, &context.caller, &known.spec.name)? {
         retire(context, former, dataset);
     }

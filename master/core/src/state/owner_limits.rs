@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use vivat_shared::identity::Name;
-use vivat_shared::owner_limits::Limits;
+use vivat_shared::identity::{JOBS_OWNER, Name};
+use vivat_shared::owner_limits::{Limit, Limits};
 
 /// The default limits, and those of single owners.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -27,6 +27,10 @@ impl OwnerLimits {
     /// Returns how many bytes an owner may store; `None` if there is no limit.
     #[must_use]
     pub fn disk_bytes_max(&self, owner: Option<&Name>) -> Option<u64> {
+        // The default must not stop the masters from storing the history of jobs.
+        if owner.is_some_and(|name| name.as_str() == JOBS_OWNER) {
+            return self.own(owner).disk.resolve(Limit::Lifted);
+        }
         self.own(owner).disk.resolve(self.defaults.disk)
     }
 
