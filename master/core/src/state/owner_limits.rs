@@ -27,10 +27,6 @@ impl OwnerLimits {
     /// Returns how many bytes an owner may store; `None` if there is no limit.
     #[must_use]
     pub fn disk_bytes_max(&self, owner: Option<&Name>) -> Option<u64> {
-        // The default must not stop the masters from storing the history of jobs.
-        if owner.is_some_and(|name| name.as_str() == JOBS_OWNER) {
-            return self.own(owner).disk.resolve(Limit::Lifted);
-        }
         self.own(owner).disk.resolve(self.defaults.disk)
     }
 
@@ -43,9 +39,15 @@ impl OwnerLimits {
     /// Returns what was set for this owner in particular.
     #[must_use]
     pub fn own(&self, owner: Option<&Name>) -> Limits {
-        owner
-            .and_then(|name| self.named.get(name).copied())
-            .unwrap_or_default()
+        let Some(name) = owner else {
+            return Limits::default();
+        };
+        let mut limits = self.named.get(name).copied().unwrap_or_default();
+        // The default must not stop the masters from storing the history of jobs.
+        if limits.disk == Limit::Default && name.as_str() == JOBS_OWNER {
+            limits.disk = Limit::Lifted;
+        }
+        limits
     }
 
     /// Returns the owners who have limits of their own.
