@@ -4,7 +4,8 @@
 //! accepted parts of results. Each counts with the copies that it should have, so the sum does not
 //! change when workers come and go.
 //!
-//! There is no index, so a count looks at all datasets. A write without a limit counts nothing.
+//! The directory keeps each owner's sum of named datasets, so a check visits only unfinished
+//! writes. A write without a limit counts nothing.
 
 use std::collections::BTreeMap;
 
@@ -28,22 +29,63 @@ const SMALL_TOTAL_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Returns the stored bytes of each owner who has any.
 #[must_use]
 pub fn bytes_by_owner(state: &State) -> BTreeMap<Option<Name>, u64> {
-    let mut sums: BTreeMap<Option<&Name>, u64> = BTreeMap::new();
-    for charge in charges(state).filter(|charge| charge.bytes > 0) {
-        *sums.entry(charge.owner).or_default() += charge.stored_bytes();
+    let mut sums = state.directory().stored().clone();
+    for charge in unfinished(state, |_| true) {
+        sums.change(charge, u64::saturating_add);
     }
-    sums.into_iter()
-        .map(|(owner, bytes)| (owner.cloned(), bytes))
+    sums.0
+        .into_iter()
+        .map(|(owner, sum)| (owner, sum.bytes))
         .collect()
 }
 
-/// Returns the stored bytes of one owner.
-#[must_use]
-pub fn bytes_of(state: &State, owner: Option<&Name>) -> u64 {
-    charges(state)
-        .filter(|charge| charge.owner == owner)
-        .map(Charge::stored_bytes)
-        .sum()
+/// What each owner stores, with copies. An owner without any bytes has no entry.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct OwnerSums(BTreeMap<Option<Name>, Sum>);
+
+impl OwnerSums {
+    /// Counts a dataset if it has a name.
+    pub(crate) fn add(&mut self, dataset: &Dataset) {
+        if let Some(charge) = Charge::from_named(dataset) {
+            self.change(charge, u64::saturating_add);
+        }
+    }
+
+    /// Undoes [`Self::add`]. The dataset must not have changed since.
+    pub(crate) fn subtract(&mut self, dataset: &Dataset) {
+        if let Some(charge) = Charge::from_named(dataset) {
+            self.change(charge, u64::saturating_sub);
+        }
+    }
+
+    fn get(&self, owner: Option<&Name>) -> Sum {
+        self.0.get(&owner.cloned()).copied().unwrap_or_default()
+    }
+
+    fn change(&mut self, charge: Charge<'_>, operation: fn(u64, u64) -> u64) {
+        let owner = charge.owner.cloned();
+        let mut sum = self.0.remove(&owner).unwrap_or_default();
+        sum.change(charge, operation);
+        if sum.bytes > 0 {
+            self.0.insert(owner, sum);
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+struct Sum {
+    bytes: u64,
+    /// The part of `bytes` that is in small uploads and small printed results.
+    small_bytes: u64,
+}
+
+impl Sum {
+    fn change(&mut self, charge: Charge<'_>, operation: fn(u64, u64) -> u64) {
+        self.bytes = operation(self.bytes, charge.stored_bytes());
+        if charge.is_small_and_temporary() {
+            self.small_bytes = operation(self.small_bytes, charge.stored_bytes());
+        }
+    }
 }
 
 /// A write that does not fit its owner's limit.
@@ -119,7 +161,7 @@ pub(crate) fn check_open(
     dataset: &Dataset,
     more_bytes: u64,
 ) -> Result<(), LimitExceeded> {
-    let mut charge = Charge::from_dataset(state, dataset);
+    let mut charge = Charge::from_open(state, dataset);
     charge.bytes += more_bytes;
     check(state, charge, "the upload")
 }
@@ -161,27 +203,23 @@ fn check(state: &State, write: Charge<'_>, unnamed: &str) -> Result<(), LimitExc
     let Some(bytes_max) = state.owner_limits().disk_bytes_max(write.owner) else {
         return Ok(());
     };
+    let mut used = state.directory().stored().get(write.owner);
     // If this one counted, nobody could replace a dataset of more than half the limit.
-    let replaced = write
-        .name
-        .and_then(|name| state.directory().named(name))
-        .map(|former| former.id);
-    let (mut used_bytes, mut small_bytes) = (0_u64, 0_u64);
-    for other in charges(state) {
-        if other.owner != write.owner || [write.dataset, replaced].contains(&other.dataset) {
-            continue;
-        }
-        used_bytes += other.stored_bytes();
-        if other.is_small_and_temporary() {
-            small_bytes += other.stored_bytes();
+    let replaced = write.name.and_then(|name| state.directory().named(name));
+    if let Some(former) = replaced.filter(|former| former.owner.as_ref() == write.owner) {
+        used.change(Charge::from_dataset(former), u64::saturating_sub);
+    }
+    for other in unfinished(state, |owner| owner == write.owner) {
+        if other.dataset != write.dataset {
+            used.change(other, u64::saturating_add);
         }
     }
 
     let needed_bytes = write.stored_bytes();
-    if needed_bytes <= bytes_max.saturating_sub(used_bytes) {
+    if needed_bytes <= bytes_max.saturating_sub(used.bytes) {
         return Ok(());
     }
-    if write.is_small_and_temporary() && small_bytes + needed_bytes <= SMALL_TOTAL_BYTES_MAX {
+    if write.is_small_and_temporary() && used.small_bytes + needed_bytes <= SMALL_TOTAL_BYTES_MAX {
         return Ok(());
     }
     Err(LimitExceeded {
@@ -189,7 +227,7 @@ fn check(state: &State, write: Charge<'_>, unnamed: &str) -> Result<(), LimitExc
         subject: write
             .name
             .map_or_else(|| unnamed.to_owned(), |name| format!("`{name}`")),
-        used_bytes,
+        used_bytes: used.bytes,
         bytes_max,
         needed_bytes,
     })
@@ -210,23 +248,30 @@ struct Charge<'s> {
 }
 
 impl<'s> Charge<'s> {
-    fn from_dataset(state: &'s State, dataset: &'s Dataset) -> Self {
+    fn from_dataset(dataset: &'s Dataset) -> Self {
         let name = dataset.spec.name.as_str();
         let is_temporary = match dataset.lifetime {
             Lifetime::Upload | Lifetime::UntilFetched => true,
             Lifetime::Permanent => dataset.job.is_some() && name.parse::<JobId>().is_ok(),
         };
-        let owner = if dataset.sealed.is_some() {
-            dataset.owner.as_ref()
-        } else {
-            future_owner(state, dataset.owner.as_ref(), name)
-        };
         Self {
             dataset: Some(dataset.id),
-            owner,
+            owner: dataset.owner.as_ref(),
             name: (!is_temporary).then_some(name),
             bytes: dataset.blocks.bytes_before(u32::MAX),
             replicas: dataset.spec.replicas,
+        }
+    }
+
+    fn from_named(dataset: &'s Dataset) -> Option<Self> {
+        let is_named = dataset.sealed.as_ref().is_some_and(|sealed| sealed.named);
+        is_named.then(|| Self::from_dataset(dataset))
+    }
+
+    fn from_open(state: &'s State, dataset: &'s Dataset) -> Self {
+        Self {
+            owner: future_owner(state, dataset.owner.as_ref(), &dataset.spec.name),
+            ..Self::from_dataset(dataset)
         }
     }
 
@@ -265,17 +310,26 @@ impl<'s> Charge<'s> {
     }
 }
 
-fn charges(state: &State) -> impl Iterator<Item = Charge<'_>> {
-    let datasets = state
-        .directory()
-        .iter()
-        .filter(|dataset| dataset.sealed.as_ref().is_none_or(|sealed| sealed.named))
-        .map(move |dataset| Charge::from_dataset(state, dataset));
-    let results = state
-        .active
-        .iter()
-        .filter_map(move |job| Charge::from_result(state, state.job(*job)?));
-    datasets.chain(results)
+/// Returns the open datasets and the unfinished results of the wanted owners.
+fn unfinished(state: &State, is_wanted: impl Fn(Option<&Name>) -> bool) -> Vec<Charge<'_>> {
+    let directory = state.directory();
+    let mut charges: Vec<Charge<'_>> = directory
+        .open()
+        .filter_map(|id| directory.get(id))
+        .map(|dataset| Charge::from_open(state, dataset))
+        .filter(|charge| is_wanted(charge.owner))
+        .collect();
+    for job in directory
+        .jobs_with_blocks()
+        .into_iter()
+        .filter_map(|id| state.job(id))
+    {
+        // The owner is checked first, because the size of a result is a sum over all its blocks.
+        if Charge::from_job(state, job).is_some_and(|charge| is_wanted(charge.owner)) {
+            charges.extend(Charge::from_result(state, job));
+        }
+    }
+    charges
 }
 
 /// Returns the output of a job's current round, unless it is only an intermediate one.

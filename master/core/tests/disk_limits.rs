@@ -1,6 +1,6 @@
 //! Owners' limits on stored bytes. Every dataset here counts with two copies.
 
-use vivat_core::stored;
+use vivat_core::{snapshot, stored};
 
 use crate::script::Runner;
 
@@ -19,12 +19,13 @@ fn cluster() -> Runner {
     runner
 }
 
+/// Returns alice's bytes, and checks that a master which starts from a snapshot has the same sums.
 fn used(runner: &Runner) -> u64 {
     let alice = Some("alice".parse().expect("it is a name"));
-    let bytes = stored::bytes_of(runner.state(), alice.as_ref());
-    let listed = stored::bytes_by_owner(runner.state()).remove(&alice);
-    assert_eq!(listed.unwrap_or(0), bytes);
-    bytes
+    let sums = stored::bytes_by_owner(runner.state());
+    let restored = snapshot::decode(&snapshot::encode(runner.state())).expect("it decodes");
+    assert_eq!(stored::bytes_by_owner(&restored), sums);
+    sums.get(&alice).copied().unwrap_or(0)
 }
 
 /// Submits a job of alice, and lets its first reduce write a part. Returns the last output.
@@ -79,6 +80,19 @@ fn replacement_counts_against_its_future_owner_in_the_place_of_the_old_dataset()
     runner.run("share-dataset words may-change=bob");
     runner.check("seal dataset-2 1 50 overwrite", "sealed");
     assert_eq!(used(&runner), 100);
+}
+
+#[test]
+fn replacing_the_dataset_of_another_owner_makes_no_room() {
+    let mut runner = cluster();
+    runner.check(&format!("open-dataset b other {BOB}"), "dataset-2");
+    runner.check("append dataset-2 0 30:1", "1 blocks");
+    runner.check("seal dataset-2 1 30", "sealed");
+    runner.check(
+        "open-dataset c other overwrite by=client/admin/alice",
+        "dataset-3",
+    );
+    runner.check("append dataset-3 0 21:1", "take 60B of 100B");
 }
 
 #[test]

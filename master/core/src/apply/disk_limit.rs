@@ -11,7 +11,7 @@ use crate::command::{Rejection, Reply};
 use crate::level::Level;
 use crate::stored;
 
-/// A check looks at all datasets. So among parts below this size, only every
+/// A check sums all blocks of the result. So among parts below this size, only every
 /// [`SMALL_PARTS_PER_CHECK`]th causes one. The complete result is always checked.
 const SMALL_PART_BYTES: u64 = 1024 * 1024;
 const SMALL_PARTS_PER_CHECK: usize = 64;

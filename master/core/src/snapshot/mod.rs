@@ -160,6 +160,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, SnapshotError> {
         return Err(newer());
     }
     state.index_workers();
+    state.directory.index_stored();
     for job in state.jobs.values() {
         state.owners.add_slots(job);
     }

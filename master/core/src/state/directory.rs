@@ -15,6 +15,7 @@ use super::keys;
 use crate::command::Rejection;
 use crate::level::Level;
 use crate::limits::{DATASETS_MAX, DIRECTORY_BLOCKS_MAX};
+use crate::stored::OwnerSums;
 
 /// All datasets.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub struct Directory {
     pending: u64,
     /// Number of datasets of each owner.
     owned: BTreeMap<Name, u32>,
+    /// Bytes of each owner's named datasets. They are derived when a snapshot is read.
+    #[serde(skip)]
+    stored: OwnerSums,
 }
 
 /// An output that is not a dataset yet.
@@ -120,6 +124,28 @@ impl Directory {
     #[must_use]
     pub fn owned_by(&self, owner: &Name) -> u32 {
         self.owned.get(owner).copied().unwrap_or(0)
+    }
+
+    /// Returns the bytes of each owner's named datasets.
+    pub(crate) fn stored(&self) -> &OwnerSums {
+        &self.stored
+    }
+
+    /// Derives [`Self::stored`], which snapshots lack.
+    pub(crate) fn index_stored(&mut self) {
+        self.stored = OwnerSums::default();
+        for dataset in self.datasets.values() {
+            self.stored.add(dataset);
+        }
+    }
+
+    /// Returns the jobs whose outputs have accepted blocks.
+    pub(crate) fn jobs_with_blocks(&self) -> BTreeSet<JobId> {
+        self.outputs
+            .values()
+            .filter(|output| output.blocks > 0)
+            .map(|output| output.job)
+            .collect()
     }
 
     /// Refuses more blocks than masters have memory for, including those of outputs.
@@ -223,12 +249,14 @@ impl Directory {
         if let Some(owner) = &dataset.owner {
             *self.owned.entry(owner.clone()).or_insert(0) += 1;
         }
+        self.stored.add(&dataset);
         self.datasets.insert(id, Arc::new(dataset));
     }
 
     /// Removes a dataset with its name and its key.
     pub(crate) fn remove(&mut self, id: DatasetId) -> Option<Arc<Dataset>> {
         let dataset = self.datasets.remove(&id)?;
+        self.stored.subtract(&dataset);
         if let Some(key) = &dataset.key {
             self.keys.remove(key);
         }
@@ -257,7 +285,9 @@ impl Directory {
         let dataset = Arc::make_mut(self.datasets.get_mut(&id)?);
         let before = u64::from(dataset.blocks.len());
         let was_named = dataset.sealed.as_ref().is_some_and(|sealed| sealed.named);
+        self.stored.subtract(dataset);
         let result = write(dataset);
+        self.stored.add(dataset);
         self.blocks = self.blocks - before + u64::from(dataset.blocks.len());
         if dataset.sealed.is_some() {
             self.open.remove(&id);
