@@ -80,7 +80,10 @@ pub fn loggable(text: &str) -> String {
             let start = rest.rfind('@').map_or(0, |at| at + 1);
             let end = rest.find(['?', '#']).unwrap_or(rest.len());
             // If `?` comes before `@`, either can be part of a secret, and nothing is kept.
-            format!("{scheme}://{}", rest.get(start..end).unwrap_or_default())
+            let kept = rest.get(start..end).unwrap_or_default();
+            // A path can have `@` too. Without the mark, its end would read as another bucket.
+            let mark = if start > 0 { "***@" } else { "" };
+            format!("{scheme}://{mark}{kept}")
         }
         None => text.to_owned(),
     };
@@ -96,10 +99,11 @@ mod tests {
     fn texts_are_short_and_urls_lose_their_credentials() {
         for (text, expected) in [
             ("s3://bucket/out", "s3://bucket/out"),
-            ("s3://id:se/cr@et@bucket/out", "s3://bucket/out"),
+            ("s3://id:se/cr@et@bucket/out", "s3://***@bucket/out"),
+            ("s3://bucket/ann@lab/out", "s3://***@lab/out"),
             ("az://bucket/out?sig=secret", "az://bucket/out"),
-            ("az://bucket/out?user=a@b&sig=secret", "az://"),
-            ("s3://id:sec#ret@bucket", "s3://"),
+            ("az://bucket/out?user=a@b&sig=secret", "az://***@"),
+            ("s3://id:sec#ret@bucket", "s3://***@"),
         ] {
             assert_eq!(loggable(text), expected);
         }
