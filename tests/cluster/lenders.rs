@@ -134,12 +134,12 @@ fn process_tells_whoever_has_its_directory_how_it_is() {
 
 #[test]
 fn leader_steps_down_for_whoever_has_its_directory() {
-    let cluster = Cluster::start(Shape::THREE_MASTERS);
+    let mut cluster = Cluster::start(Shape::THREE_MASTERS);
     let before = cluster.await_status("a leader", |status| status.leader().is_some());
     let leader = before.leader().unwrap();
     let dir = format!("master-{leader}");
     // On a busy machine, the next leader may be late.
-    cluster.poll(
+    let stepped = cluster.poll(
         "it steps down",
         || Some(cluster.vivat(&["cluster", "step-down", "--dir", &dir])),
         |output| output.status.success(),
@@ -147,6 +147,13 @@ fn leader_steps_down_for_whoever_has_its_directory() {
     cluster.await_status("another leader", |status| {
         status.leader().is_some_and(|seat| seat != leader) && status.term() > before.term()
     });
+    let log = cluster.master(leader).log();
+    let has_handed_over = describe(&stepped).contains("leads now");
+    assert_eq!(
+        log.contains(r#"method="StepDown""#),
+        has_handed_over,
+        "{log}"
+    );
     // A master that doesn't lead has nothing to hand over. The command still succeeds, so
     // that hooks don't fail.
     cluster.run(&["cluster", "step-down", "--dir", &dir]);

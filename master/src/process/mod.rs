@@ -377,7 +377,19 @@ impl HealthHandle {
             return Ok(None);
         }
         match self.raft.transfer_leader(None).await {
-            Ok(seat) => Ok(Some(seat)),
+            Ok(seat) => {
+                // The request came through the master's directory, past the layer for gRPC.
+                tracing::info!(
+                    target: "vivat::audit",
+                    who = "local",
+                    method = "StepDown",
+                    allowed = true,
+                    outcome = "done",
+                    id = seat.to_string().as_str(),
+                    "call"
+                );
+                Ok(Some(seat))
+            }
             // Another master leads already, which was the goal, or no master can take over.
             Err(TransferError::NotLeader { .. } | TransferError::NoTarget { .. }) => Ok(None),
             Err(error) => Err(error),
