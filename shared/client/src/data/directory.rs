@@ -179,24 +179,7 @@ impl LeaderClient {
     /// The same as [`LeaderClient::call`]. The leader may refuse with `DatasetExists`,
     /// `InvalidSpec` or `Limit`.
     pub async fn open_dataset(&self, key: &str, spec: &DatasetSpec) -> Result<Opened, ClientError> {
-        self.open_dataset_with(key, spec, false).await
-    }
-
-    /// Like [`Self::open_dataset`]. With `overwrite`, the name may be taken.
-    ///
-    /// # Errors
-    ///
-    /// Also if the caller may not change the dataset of that name.
-    pub async fn open_dataset_with(
-        &self,
-        key: &str,
-        spec: &DatasetSpec,
-        overwrite: bool,
-    ) -> Result<Opened, ClientError> {
-        OpenOptions::default()
-            .overwrite(overwrite)
-            .open(self, key, spec)
-            .await
+        OpenOptions::default().open(self, key, spec).await
     }
 
     pub(crate) async fn place_blocks(&self, places: &Places<'_>) -> Result<Placed, ClientError> {

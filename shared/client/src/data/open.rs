@@ -42,7 +42,8 @@ impl OpenOptions {
     ///
     /// # Errors
     ///
-    /// Those of [`LeaderClient::open_dataset_with`], and `NotAllowed` beyond the owner's limit.
+    /// Those of [`LeaderClient::open_dataset`]. `NotAllowed` beyond the owner's limit, or if the
+    /// caller may not replace the dataset of that name.
     pub async fn open(
         self,
         client: &LeaderClient,
