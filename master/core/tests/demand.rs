@@ -16,18 +16,28 @@ fn check(script: &str) {
     let mut runner = Runner::default();
     let mut age_ms = 0;
     let mut trace = Vec::new();
+    let mut departed = Vec::new();
     for line in script.lines().map(str::trim) {
         if let Some(now) = line.strip_prefix("now ").and_then(|now| now.parse().ok()) {
             age_ms = now;
         }
         let Some(expected) = line.strip_prefix("= ") else {
+            let mut workers: Vec<_> = runner.state().workers().cloned().collect();
             trace.push(format!("{line}\n{}", runner.run(line)));
+            workers.retain(|worker| runner.state().worker(worker.id).is_none());
+            departed.extend(workers);
             continue;
         };
-        let rows: Vec<String> = slot_demand(runner.state(), &LivenessView::default(), age_ms, &[])
-            .iter()
-            .map(|row| format!("{} {}/{}", row.needs, row.slots_wanted, row.slots_live))
-            .collect();
+        let rows: Vec<String> = slot_demand(
+            runner.state(),
+            &LivenessView::default(),
+            age_ms,
+            &[],
+            &departed,
+        )
+        .iter()
+        .map(|row| format!("{} {}/{}", row.needs, row.slots_wanted, row.slots_live))
+        .collect();
         assert_eq!(rows.join(", ").trim(), expected, "{}", trace.concat());
     }
 }
@@ -133,5 +143,26 @@ fn maps_without_their_input_want_one_slot_when_the_wait_for_it_is_over() {
         = 0/0
         now 60000
         = 1/0",
+    );
+}
+
+#[test]
+fn job_that_new_workers_cannot_serve_starts_only_one() {
+    check(
+        "submit typo secrets=lkae
+        submit local host=laptop
+        register alpha slots=2 features=task.secrets
+        announce worker-1 1 lake=all
+        leave worker-1 idle
+        = 0/0
+        now 1000
+        submit later secrets=pond
+        = 1/0
+        register beta slots=2 features=task.secrets
+        announce worker-2 1 pond=all
+        leave worker-2 final
+        = 1/0
+        cancel job-3
+        = 0/0",
     );
 }

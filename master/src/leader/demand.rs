@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use vivat_core::state::Worker;
 use vivat_core::view::{self, DEMAND_ROWS_MAX};
 use vivat_shared::resources::{Resources, SlotDemand};
 
@@ -14,6 +15,21 @@ use super::Leader;
 
 /// How long a request counts. Commands ask four times a second.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(3);
+/// How many of the workers that have left are remembered.
+const DEPARTED_MAX: usize = 16;
+
+/// The last workers that have left. They show which secrets and files the next one will have.
+/// A new leader knows none, which costs at most one needless worker for each kind of needs.
+#[derive(Debug, Default)]
+pub(crate) struct DepartedWorkers(Mutex<Vec<Worker>>);
+
+impl DepartedWorkers {
+    pub(crate) fn note(&self, worker: Worker) {
+        let mut workers = self.0.lock();
+        workers.insert(0, worker);
+        workers.truncate(DEPARTED_MAX);
+    }
+}
 
 /// The needs of the waiting commands, each with the time of its last request.
 #[derive(Debug, Default)]
@@ -41,12 +57,13 @@ impl WaitingCommands {
 /// Returns the demand by this replica's state.
 pub(crate) fn slot_demand(leader: &Leader) -> Vec<SlotDemand> {
     let awaited = leader.waiting_commands.needs();
+    let departed = leader.departed.0.lock().clone();
     let liveness = leader.liveness_for_views();
     // Without workers nothing is logged, so the state's own age may be old.
     let age_ms = leader.raft.age_ms(leader.term);
     leader
         .raft
-        .read(|state| view::slot_demand(state, &liveness, age_ms, &awaited))
+        .read(|state| view::slot_demand(state, &liveness, age_ms, &awaited, &departed))
 }
 
 #[cfg(test)]

@@ -39,6 +39,12 @@ impl Leader {
             return Ok(());
         }
 
+        // This comes first, so that the demand never sees the worker as neither live nor departed.
+        if step == LeaveStep::Remove
+            && let Some(known) = self.raft.read(|state| state.worker(worker.worker).cloned())
+        {
+            self.departed.note(known);
+        }
         self.propose_one(Command::LeaveCluster(request)).await?;
         self.look_at_blocks();
         self.wake_scheduler.notify_one();

@@ -226,6 +226,7 @@ impl Lifecycle {
             storing: Storing::default(),
             usage: super::usage::UsageHistory::new(),
             waiting_commands: super::demand::WaitingCommands::default(),
+            departed: super::demand::DepartedWorkers::default(),
             schedule_clock: schedules::ScheduleClock::default(),
         });
         leader.run_part(pump.run(leader.closed.clone()));

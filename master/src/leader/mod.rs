@@ -150,6 +150,7 @@ pub struct Leader {
     storing: Storing,
     pub(crate) usage: usage::UsageHistory,
     pub(crate) waiting_commands: demand::WaitingCommands,
+    departed: demand::DepartedWorkers,
     pub(crate) schedule_clock: schedules::ScheduleClock,
 }
 

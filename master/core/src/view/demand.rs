@@ -25,20 +25,23 @@ const MAPS_CHECKED_MAX: usize = 1_024;
 
 /// Returns the demand for each kind of needs. The first row is that without needs, and always
 /// exists. `awaited` has the needs of commands that wait for a worker before they submit.
+/// `departed` are the last workers that have left.
 #[must_use]
 pub fn slot_demand(
     state: &State,
     liveness: &LivenessView,
     age_ms: u64,
     awaited: &[Resources],
+    departed: &[Worker],
 ) -> Vec<SlotDemand> {
     let age_ms = age_ms.max(state.age_ms);
     let mut rows = Rows {
         live: live_workers(state, liveness),
+        departed,
         by_needs: BTreeMap::new(),
     };
     if let Some(plain) = rows.for_needs(Resources::default()) {
-        plain.wants_one = must_notify(state, &plain.live, age_ms);
+        plain.wants_one = must_notify(state, plain, age_ms);
     }
 
     let mut held_by_owner: BTreeMap<Option<&Name>, u64> = BTreeMap::new();
@@ -79,21 +82,24 @@ fn live_workers<'a>(state: &'a State, liveness: &LivenessView) -> Vec<&'a Worker
 
 /// Returns true if a notification is due or under way. It never has the needs of its job, because
 /// it may have to tell that no such worker has come.
-fn must_notify(state: &State, live: &[&Worker], age_ms: u64) -> bool {
+fn must_notify(state: &State, plain: &Row<'_>, age_ms: u64) -> bool {
     let mut owing = state.owed.iter().filter_map(|id| state.job(*id));
     owing.any(|job| {
         let Some(notice) = &job.notice else {
             return false;
         };
         let can_send =
-            |worker: &&Worker| worker.may_tell_of(job) && worker.has_secrets_to_notify(job);
+            |worker: &Worker| worker.may_tell_of(job) && worker.has_secrets_to_notify(job);
         notice.running.is_some()
-            || (notice.is_due(age_ms) && (live.is_empty() || live.iter().any(can_send)))
+            || (notice.is_due(age_ms)
+                && (plain.live.iter().copied().any(can_send)
+                    || plain.is_worth_a_try(job, can_send)))
     })
 }
 
 struct Rows<'a> {
     live: Vec<&'a Worker>,
+    departed: &'a [Worker],
     by_needs: BTreeMap<String, Row<'a>>,
 }
 
@@ -107,9 +113,15 @@ impl<'a> Rows<'a> {
             Entry::Vacant(new) => {
                 let mut live = self.live.clone();
                 live.retain(|worker| has_resources(worker, &needs));
+                let departed = self
+                    .departed
+                    .iter()
+                    .filter(|worker| has_resources(worker, &needs))
+                    .collect();
                 Some(new.insert(Row {
                     needs,
                     live,
+                    departed,
                     ..Row::default()
                 }))
             }
@@ -126,7 +138,9 @@ struct Row<'a> {
     needs: Resources,
     /// The live workers that have these resources.
     live: Vec<&'a Worker>,
-    /// Whether one of them can work for such jobs. Asking each worker for each job would be slow.
+    /// The workers that had these resources, and have left.
+    departed: Vec<&'a Worker>,
+    /// Whether a live one can work for such jobs. Asking each worker for each job would be slow.
     is_served: BTreeMap<Access<'a>, bool>,
     owners: BTreeMap<Option<&'a Name>, OwnerSlots>,
     /// True if at least one slot is wanted, whatever the tasks and the limits are.
@@ -161,8 +175,9 @@ impl<'a> Row<'a> {
         let (running, idle) = current_tasks(active);
         let mut ready = ready_tasks(state, job, active, idle, age_ms);
         if !self.has_access(job) {
-            // The next worker probably lacks what the live ones lack. Without any, nobody knows.
-            self.wants_one |= ready > 0 && self.live.is_empty();
+            if ready > 0 && self.is_worth_a_try(job, |worker| worker.can_work_for(job)) {
+                self.wants_one = true;
+            }
             ready = 0;
         }
         let tasks_max = job.running_max().map_or(u64::MAX, |max| max.get().into());
@@ -180,6 +195,18 @@ impl<'a> Row<'a> {
         let slots = self.owners.entry(job.owner.as_ref()).or_default();
         slots.wanted += wanted;
         slots.held += job.slots_held();
+    }
+
+    /// Returns true if a new worker may suit a job that no live one suits.
+    ///
+    /// It probably lacks what the live ones lack. Without any, those that have left stand for it.
+    /// Each job gets one new worker, because its secret may have been added just before it.
+    fn is_worth_a_try(&self, job: &Job, suits: impl Fn(&Worker) -> bool) -> bool {
+        let was_tried = self
+            .departed
+            .iter()
+            .any(|worker| worker.registered_age_ms >= job.submitted_age_ms);
+        self.live.is_empty() && (!was_tried || self.departed.iter().copied().any(suits))
     }
 
     /// Returns false if the job needs secrets or the files of a machine that no live worker has.
