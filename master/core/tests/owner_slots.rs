@@ -200,3 +200,11 @@ fn limits_need_their_level_and_an_admin_and_have_a_bound() {
         ]
     ));
 }
+
+/// The released autoscaler would add workers for them, and it never removes any.
+#[test]
+fn tasks_beyond_the_limit_do_not_count_as_waiting_for_slots() {
+    let mut runner = planned(20, &["ann", "ann", "bob"]);
+    run(&mut runner, "limit ann slots=2");
+    assert_eq!(vivat_core::view::tasks_waiting(runner.state()), 22);
+}

@@ -1,6 +1,6 @@
 //! Counts the tasks that lack only a free slot. Autoscalers use this number to add workers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_shared::job::HostIdentity;
 
@@ -15,7 +15,17 @@ pub fn tasks_waiting(state: &State) -> u64 {
     let registered = || state.workers().filter(|worker| worker.is_registered());
     let hosts: BTreeSet<&HostIdentity> = registered().map(|worker| &worker.info.host).collect();
     let is_seen = |job: &&Job| job.host.as_ref().is_none_or(|host| hosts.contains(host));
-    let ready: u64 = state.jobs().filter(is_seen).map(allowed_tasks).sum();
+    let mut slots_left = BTreeMap::new();
+    let mut ready = 0_u64;
+    for job in state.jobs().filter(is_seen) {
+        let mut tasks = allowed_tasks(job);
+        if let Some(limit) = state.owner_limits().slots_max(job.owner.as_ref()) {
+            let left = slots_left.entry(&job.owner).or_insert(limit);
+            tasks = tasks.min(*left / job.slots_per_task());
+            *left -= tasks * job.slots_per_task();
+        }
+        ready += tasks;
+    }
     // Attempts beyond a worker's slots queue on that worker. Control tasks and reduces that only
     // fetch count as if they had slots, so the result may be a little too low.
     let in_slots = |worker: &Worker| u64::from(worker.held().min(worker.info.slots));
