@@ -81,7 +81,12 @@ fn detached_and_timed_out_jobs_wait_without_workers_and_show_in_the_metrics() {
     });
     write_inputs(&cluster, 1);
     let wanted = |needs: &str| cluster.metric(0, &format!("slots_wanted{{needs=\"{needs}\"}}"));
-    cluster.run(&words(GPU_JOB));
+    let detached = cluster.vivat(&words(GPU_JOB));
+    let said = describe(&detached);
+    assert!(
+        detached.status.success() && said.contains("file:///PATH"),
+        "{said}"
+    );
     assert_eq!((wanted(""), wanted("gpu=1")), (Some(0), Some(1)));
     cluster.run(&words("job cancel job-1"));
     let (_, metrics) = web::get(cluster.web_address_of(0), "/metrics", None);

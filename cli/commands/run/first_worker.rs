@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use vivat_client::demand::want_worker;
 use vivat_client::{ClientError, LeaderClient};
 use vivat_shared::resources::Resources;
+use vivat_shared::view::WorkerState;
 use vivat_view::failure::Failure;
 use vivat_view::quantity::TimeSpan;
 
@@ -43,8 +44,27 @@ pub async fn choose_transfer(
         Duration::ZERO
     };
     let transfer = Transfer::choose(client, draft, files, attendance).await?;
+    // As released, such a command never waits: a script may start its workers afterwards.
+    if attendance == Attendance::Detaches
+        && transfer == Transfer::Nothing
+        && !files.is_empty()
+        && draft.earlier.is_none()
+        && !has_live_worker(client).await?
+    {
+        app.note(
+            "no worker is live: with plain paths, the job waits for one on this machine \
+             (name shared folders as file:///PATH)",
+        );
+    }
     let time_left = timeout.map(|timeout| TimeSpan(timeout.0.saturating_sub(waited)));
     Ok((transfer, time_left))
+}
+
+async fn has_live_worker(client: &LeaderClient) -> Result<bool, Failure> {
+    let nodes = client.list_workers_briefly().await?;
+    Ok(nodes
+        .iter()
+        .any(|node| node.worker.state == WorkerState::Live))
 }
 
 /// Returns for how long it has waited.
