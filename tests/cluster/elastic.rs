@@ -70,6 +70,12 @@ fn command_with_local_files_wants_a_worker_also_from_a_new_leader_and_then_runs(
     cluster.add_worker_with(&[&format!("--files={}", closed.display())]);
     assert!(client.await_end(DEADLINE).success(), "{}", client.log());
     assert_eq!(output_bytes(&cluster.path("out")), b"hello\t1\n");
+
+    // Nor do they stay in place for a worker that could open them, but is about to leave.
+    cluster.add_worker_with(&["--leave-after=24h"]);
+    cluster.await_status("two workers", |status| status.workers_live() == 2);
+    cluster.run(&words("node drain worker-2"));
+    assert_eq!(cluster.run(&words("run word-count in")), b"hello\t1\n");
 }
 
 #[test]

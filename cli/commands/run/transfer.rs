@@ -9,7 +9,8 @@ use std::path::Path;
 use rustix::fs::Access;
 use vivat_client::{LeaderClient, host};
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
-use vivat_shared::settings::USER_LABEL;
+use vivat_shared::settings::{LEAVES_LABEL, USER_LABEL};
+use vivat_shared::view::WorkerState;
 use vivat_view::failure::Failure;
 use vivat_view::job_text::is_temporary_result;
 
@@ -167,7 +168,12 @@ async fn foreign_accounts(
 
     let host = host::identity();
     let mut nodes = client.list_workers().await?;
-    nodes.retain(|node| node.worker.state.is_connected());
+    nodes.retain(|node| match node.worker.state {
+        WorkerState::Live => true,
+        // An admin's drain may end, but a worker that leaves will not run the job.
+        WorkerState::Draining => !node.worker.labels.contains_key(LEAVES_LABEL),
+        WorkerState::Lost | WorkerState::Stopped => false,
+    });
     let any_live = !nodes.is_empty();
     nodes.retain(|node| {
         let label = node.worker.labels.get(OPEN_FILES_LABEL);
