@@ -11,16 +11,16 @@ use crate::drain::{self, Left};
 use crate::query::lasting_holders;
 use crate::state::{Dataset, Job, Lifetime, State, Worker};
 
-/// The deadline of a drain that an idle worker has begun. It never passes. It tells this drain from
-/// an admin's, which the worker may not end.
-pub(crate) const IDLE_DRAIN_DEADLINE_MS: u64 = u64::MAX;
+/// The deadline of a drain that a worker has begun itself. It never passes. It tells this drain
+/// from an admin's, which the worker may not end.
+pub(crate) const OWN_DRAIN_DEADLINE_MS: u64 = u64::MAX;
 
 /// What a worker wants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaveMode {
     /// It has no work. It drains only while another worker could take over its data.
     Idle,
-    /// Its time is up, or it was told to stop. It drains in any case.
+    /// Its time is up, or it was told to stop. It takes no more work in any case.
     Final,
     /// It was idle, but gives up for now and takes work again.
     Stay,
@@ -55,6 +55,8 @@ pub enum LeaveStep {
     Drain,
     /// It takes work again.
     Resume,
+    /// It takes over the data of other workers whose time is up, but no work.
+    Collect,
     /// It leaves the list.
     Remove,
     /// Nothing.
@@ -109,6 +111,15 @@ pub fn next_step(state: &State, worker: &Worker, request: LeaveRequest) -> Leave
         return LeaveStep::Remove;
     }
 
+    let has_only_data = needed.attempts == 0 && !needed.is_nothing();
+    if request.mode == LeaveMode::Final && has_only_data && should_collect(state, worker) {
+        return if is_collecting(worker) {
+            LeaveStep::Wait
+        } else {
+            LeaveStep::Collect
+        };
+    }
+
     let should_drain = match request.mode {
         LeaveMode::Final => true,
         LeaveMode::Idle => {
@@ -118,11 +129,36 @@ pub fn next_step(state: &State, worker: &Worker, request: LeaveRequest) -> Leave
     };
     if should_drain && !worker.is_draining() {
         LeaveStep::Drain
-    } else if !should_drain && worker.drained_by_age_ms == Some(IDLE_DRAIN_DEADLINE_MS) {
+    } else if !should_drain && has_own_drain(worker) {
         LeaveStep::Resume
     } else {
         LeaveStep::Wait
     }
+}
+
+/// Returns true if jobs wait, no worker stays, and this is the newest of several that drain by
+/// themselves.
+///
+/// If the number of machines is capped, no new worker starts before one of these has ended. So the
+/// newest, whose machine has the most time left, stays and takes the data of the others.
+fn should_collect(state: &State, worker: &Worker) -> bool {
+    let mut due = state
+        .workers()
+        .filter(|other| has_own_drain(other))
+        .map(|other| other.id);
+    let is_newest_of_several = due.next().is_some() && due.max() == Some(worker.id);
+    is_newest_of_several && !state.active.is_empty() && !another_stays(state, worker.id)
+}
+
+fn has_own_drain(worker: &Worker) -> bool {
+    worker.is_registered() && worker.drained_by_age_ms == Some(OWN_DRAIN_DEADLINE_MS)
+}
+
+/// Returns true after [`LeaveStep::Collect`]. The worker's drain is paused, so that it gets data.
+/// But it asks for no tasks, so users and the demand still see it as draining.
+#[must_use]
+pub fn is_collecting(worker: &Worker) -> bool {
+    has_own_drain(worker) && !worker.is_draining()
 }
 
 fn another_stays(state: &State, leaving: WorkerId) -> bool {

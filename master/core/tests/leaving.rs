@@ -1,6 +1,6 @@
 //! Workers that leave the list by themselves (S27).
 
-use vivat_core::leaving::has_left;
+use vivat_core::leaving::{has_left, is_collecting};
 use vivat_shared::ids::WorkerId;
 
 use crate::script::Runner;
@@ -17,6 +17,8 @@ fn run(runner: &mut Runner, lines: &str) -> String {
         .map(|worker| {
             let word = if worker.is_draining() {
                 "drains"
+            } else if is_collecting(worker) {
+                "collects"
             } else {
                 "works"
             };
@@ -134,4 +136,30 @@ fn worker_cannot_leave_below_the_level_or_in_an_old_epoch() {
     assert!(runner.run("leave worker-1 final").contains("rejected"));
     run(&mut runner, "raise-level 5; register alpha");
     assert!(runner.run("leave worker-1@3 final").contains("rejected"));
+}
+
+/// A loop that allows two workers starts no third, so the job would wait for ever.
+#[test]
+fn workers_past_their_time_make_room_for_a_new_one_if_a_job_waits() {
+    let mut runner = started(TWO_WITH_A_DATASET);
+    run(
+        &mut runner,
+        "append dataset-1 0 10:1 10:2; seal dataset-1 2 20",
+    );
+    let both = "leave worker-1 final; leave worker-2 final";
+    check(
+        &mut runner,
+        &[
+            (both, "1 drains, 2 drains"),
+            (both, "1 drains, 2 drains"),
+            ("submit job", "1 drains, 2 drains"),
+            (both, "1 drains, 2 collects"),
+            ("restart; leave worker-2 final", "1 drains, 2 collects"),
+        ],
+    );
+    let liveness = vivat_core::LivenessView::default();
+    let demand = vivat_core::view::slot_demand(runner.state(), &liveness, 0, &[], &[]);
+    assert_eq!((demand[0].slots_wanted, demand[0].slots_live), (1, 0));
+    run(&mut runner, "add worker-2 dataset-1.block-0");
+    assert_eq!(run(&mut runner, both), "2 drains");
 }

@@ -1,7 +1,7 @@
 //! `GetDemand` and `WantWorker`: how many slots the cluster could use.
 
 use tonic::Status;
-use vivat_core::state::Worker;
+use vivat_core::leaving::is_collecting;
 use vivat_proto::v1;
 use vivat_shared::resources::Resources;
 
@@ -34,9 +34,11 @@ pub(super) fn want_worker(
         .needs
         .parse()
         .map_err(|_| Status::invalid_argument("needs: not a list of NAME=AMOUNT"))?;
-    let must_wait = !services
-        .raft
-        .read(|state| state.workers().any(Worker::accepts_work));
+    let must_wait = !services.raft.read(|state| {
+        state
+            .workers()
+            .any(|worker| worker.accepts_work() && !is_collecting(worker))
+    });
     if must_wait {
         leader.waiting_commands.note(needs);
     }

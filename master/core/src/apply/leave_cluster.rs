@@ -8,11 +8,9 @@ use vivat_shared::logs::job_of_log_dataset;
 use super::effects::{forget_worker, let_go, release_dataset};
 use super::{Context, drain_worker, remove_dataset, retry_job};
 use crate::command::{Event, Rejection, Reply};
-use crate::leaving::{
-    IDLE_DRAIN_DEADLINE_MS, LeaveMode, LeaveRequest, LeaveStep, is_dispensable, next_step,
-};
+use crate::leaving::{LeaveRequest, LeaveStep, OWN_DRAIN_DEADLINE_MS, is_dispensable, next_step};
 use crate::level::Level;
-use crate::state::Lifetime;
+use crate::state::{Lifetime, Presence};
 
 pub(super) fn apply(context: &mut Context<'_>, request: LeaveRequest) -> Result<Reply, Rejection> {
     context.check_level(Level::V0_6)?;
@@ -20,9 +18,12 @@ pub(super) fn apply(context: &mut Context<'_>, request: LeaveRequest) -> Result<
     let step = next_step(state, state.check_worker(request.worker)?, request);
     let id = request.worker.worker;
     match step {
-        LeaveStep::Drain => {
-            let deadline_ms = (request.mode == LeaveMode::Idle).then_some(IDLE_DRAIN_DEADLINE_MS);
-            drain_worker::apply(context, id, true, deadline_ms)
+        LeaveStep::Drain => drain_worker::apply(context, id, true, Some(OWN_DRAIN_DEADLINE_MS)),
+        LeaveStep::Collect => {
+            if let Some(known) = context.state.worker_mut(id) {
+                known.presence = Presence::Registered { draining: false };
+            }
+            Ok(Reply::Done)
         }
         LeaveStep::Resume => drain_worker::apply(context, id, false, None),
         LeaveStep::Remove => {

@@ -13,6 +13,7 @@ use vivat_shared::job::HostIdentity;
 use vivat_shared::resources::{CORES, Resources, SlotDemand};
 use vivat_shared::secrets;
 
+use crate::leaving::is_collecting;
 use crate::scheduler::{
     InputAvailability, LivenessView, has_resources, input_availability, retry_availability,
 };
@@ -76,7 +77,7 @@ fn live_workers<'a>(state: &'a State, liveness: &LivenessView) -> Vec<&'a Worker
     state
         .workers()
         .filter(|worker| worker.accepts_work() && !liveness.resting.contains(&worker.id))
-        .filter(|worker| !state.health().is_unhealthy(worker.id))
+        .filter(|worker| !state.health().is_unhealthy(worker.id) && !is_collecting(worker))
         .collect()
 }
 

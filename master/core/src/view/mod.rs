@@ -246,8 +246,10 @@ pub fn workers(state: &State) -> Vec<WorkerView> {
 fn worker_view(state: &State, worker: &Worker) -> WorkerView {
     let health = state.health().get(worker.id).cloned();
     let (state, reason) = match &worker.presence {
-        Presence::Registered { draining: false } => (WorkerState::Live, String::new()),
-        Presence::Registered { draining: true } => (WorkerState::Draining, String::new()),
+        Presence::Registered { draining: false } if !crate::leaving::is_collecting(worker) => {
+            (WorkerState::Live, String::new())
+        }
+        Presence::Registered { .. } => (WorkerState::Draining, String::new()),
         Presence::Lost { .. } if state.has_stopped(worker.id) => {
             (WorkerState::Stopped, "it was drained".to_owned())
         }
