@@ -26,8 +26,10 @@ use crate::format;
 const UNIT_BYTES: u64 = 4096;
 /// The part of the file system that blocks leave free.
 const KEPT_FREE_PERCENT: u64 = 1;
-/// Small temporary blocks leave no more than this free, like the other files of tasks.
+/// The other files of tasks leave no more than this free.
 const KEPT_FREE_BYTES_MAX: u64 = 256 << 20;
+/// On the file system, this part of the headroom is for those files. No block may use it.
+const TASK_ROOM_DIVISOR: u64 = 4;
 
 /// A block reserves at most this much before its bytes arrive.
 pub const FIRST_RESERVATION_BYTES: u64 = SMALL_BLOCK_BYTES;
@@ -107,6 +109,12 @@ struct Sums {
     written: u64,
 }
 
+struct DiskSpace {
+    free_bytes: u64,
+    /// [`KEPT_FREE_PERCENT`] of the file system's size.
+    kept_bytes: u64,
+}
+
 /// The counters of a store.
 #[derive(Debug)]
 pub(crate) struct Space {
@@ -170,10 +178,17 @@ impl Space {
     }
 
     fn free_of_disk(&self, sums: &Sums, headroom: Headroom) -> Result<u64, StoreError> {
-        let available = match headroom {
-            Headroom::Use => self.available_keeping(KEPT_FREE_BYTES_MAX)?,
-            Headroom::Leave => self.available()?.saturating_sub(self.headroom_bytes()),
+        let disk = self.measure_disk()?;
+        let kept_bytes = match headroom {
+            // A result that nobody fetches stays. If such blocks could take all that tasks may
+            // use, the worker would run no task any more.
+            Headroom::Use => {
+                let task_bytes = (self.headroom_bytes() / TASK_ROOM_DIVISOR).min(disk.kept_bytes);
+                disk.kept_bytes.min(KEPT_FREE_BYTES_MAX) + task_bytes
+            }
+            Headroom::Leave => disk.kept_bytes + self.headroom_bytes(),
         };
+        let available = disk.free_bytes.saturating_sub(kept_bytes);
         let promised = sums.reserved.saturating_sub(sums.written);
         Ok(available.saturating_sub(promised))
     }
@@ -236,15 +251,18 @@ impl Space {
 
     /// Returns the free space of the file system, less what must stay free.
     pub(crate) fn available(&self) -> Result<u64, StoreError> {
-        self.available_keeping(u64::MAX)
+        let disk = self.measure_disk()?;
+        Ok(disk.free_bytes.saturating_sub(disk.kept_bytes))
     }
 
-    fn available_keeping(&self, kept_bytes_max: u64) -> Result<u64, StoreError> {
+    fn measure_disk(&self) -> Result<DiskSpace, StoreError> {
         let found = rustix::fs::statvfs(&self.root).map_err(|errno| {
             StoreError::io("ask for the free space of", &self.root)(errno.into())
         })?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-        let kept_free = bytes(found.f_blocks) / 100 * KEPT_FREE_PERCENT;
-        Ok(bytes(found.f_bavail).saturating_sub(kept_free.min(kept_bytes_max)))
+        Ok(DiskSpace {
+            free_bytes: bytes(found.f_bavail),
+            kept_bytes: bytes(found.f_blocks) / 100 * KEPT_FREE_PERCENT,
+        })
     }
 }

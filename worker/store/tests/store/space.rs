@@ -137,18 +137,18 @@ fn store_that_is_opened_full_has_headroom_beyond_its_budget_until_blocks_are_del
 
 const DISK: u64 = 8 << 20;
 
-fn small_disk() -> Option<(LossyFs, [tempfile::TempDir; 2])> {
+fn small_disk(bytes: u64) -> Option<(LossyFs, [tempfile::TempDir; 2])> {
     if vivat_testkit::lossy_fs::is_skipped() {
         return None;
     }
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-    let fs = LossyFs::mount(folders[0].path(), folders[1].path(), DISK).unwrap();
+    let fs = LossyFs::mount(folders[0].path(), folders[1].path(), bytes).unwrap();
     Some((fs, folders))
 }
 
 #[test]
 fn one_percent_of_the_disk_stays_free_whatever_the_budget() {
-    let Some((fs, _folders)) = small_disk() else {
+    let Some((fs, _folders)) = small_disk(DISK) else {
         return;
     };
     let store = Store::open(fs.mount_point(), BUDGET).unwrap().store;
@@ -176,9 +176,24 @@ fn one_percent_of_the_disk_stays_free_whatever_the_budget() {
     writer(&store, 101, 500_000);
 }
 
+/// A worker counts as having no room for tasks below 1 MiB beside the 1 % that stays free.
+#[test]
+fn blocks_of_any_kind_leave_room_for_tasks_on_the_file_system() {
+    let Some((fs, _folders)) = small_disk(400 << 20) else {
+        return;
+    };
+    let store = Store::open(fs.mount_point(), BUDGET).unwrap().store;
+    let (room, free_bytes) = (store.room().unwrap(), store.free_bytes().unwrap());
+    assert!(room.temporary_bytes + (2 << 20) < free_bytes, "{room:?}");
+    assert!(
+        room.lasting_bytes + (8 << 20) < room.temporary_bytes,
+        "{room:?}"
+    );
+}
+
 #[test]
 fn disk_that_fills_up_while_a_block_comes_is_named_and_the_file_removed() {
-    let Some((fs, _folders)) = small_disk() else {
+    let Some((fs, _folders)) = small_disk(DISK) else {
         return;
     };
     let store = Store::open(fs.mount_point(), BUDGET).unwrap().store;
