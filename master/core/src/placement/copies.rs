@@ -13,6 +13,8 @@ use crate::state::{BlockRow, Dataset, State, Worker};
 /// For each number of holders, up to this many candidate blocks are kept per copy order. Spare
 /// candidates are needed because all targets for a block may be busy.
 const CANDIDATES_PER_ORDER: usize = 8;
+/// The table that finds a worker by its id has at least this many buckets for each worker.
+const BUCKETS_PER_WORKER: usize = 4;
 
 /// An order to copy a block: `to` fetches it from `from`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,9 +60,13 @@ struct End<'a> {
     outgoing: usize,
 }
 
-/// The registered workers that others reach, indexed by their number.
+/// The registered workers that others reach.
 struct Ends<'a> {
-    by_number: Vec<Option<End<'a>>>,
+    /// In the order of their ids. Ids are no indexes: they grow with each worker that comes.
+    all: Vec<End<'a>>,
+    /// A hash table of positions in `all`, by the low bits of the id. Each holder of each block is
+    /// looked up, so a binary search is used only after a collision.
+    buckets: Vec<Option<(WorkerId, usize)>>,
     /// Free bytes of the workers that can get a block, in ascending order.
     room: Vec<u64>,
 }
@@ -74,7 +80,7 @@ struct Candidate<'a> {
 /// that the blocks of one cannot keep the others idle.
 struct Sample<'a> {
     candidates: Vec<Candidate<'a>>,
-    /// The weight of each source's candidates, by its number.
+    /// The weight of each source's candidates, by its position.
     weights: Vec<usize>,
     bounds: CopyBounds,
 }
@@ -83,20 +89,20 @@ impl<'a> Sample<'a> {
     fn new(ends: &Ends<'_>, bounds: CopyBounds) -> Self {
         Self {
             candidates: Vec::new(),
-            weights: vec![0; ends.by_number.len()],
+            weights: vec![0; ends.all.len()],
             bounds,
         }
     }
 
-    /// Returns the number of a holder whose share has room for another block.
+    /// Returns the position of a holder whose share has room for another block.
     fn source(&self, ends: &Ends<'_>, holders: &[WorkerId]) -> Option<usize> {
         if self.candidates.len() / CANDIDATES_PER_ORDER >= self.bounds.copies_max {
             return None;
         }
         ends.sources(holders, self.bounds)
-            .map(|end| end.worker.id.0 as usize)
-            .find(|number| {
-                self.weights[*number] / CANDIDATES_PER_ORDER < self.bounds.weight_from_one_max
+            .filter_map(|end| ends.position(end.worker.id))
+            .find(|position| {
+                self.weights[*position] / CANDIDATES_PER_ORDER < self.bounds.weight_from_one_max
             })
     }
 
@@ -201,18 +207,15 @@ impl<'a> Ends<'a> {
     fn new(state: &'a State, view: &DiskView) -> Self {
         let health = state.health();
         let is_reached = |worker: &&Worker| worker.is_registered() && !health.is_cut_off(worker.id);
-        let registered = || state.workers().filter(is_reached);
-        let last = registered().last().map_or(0, |worker| worker.id.0);
-        let mut by_number: Vec<Option<End<'a>>> = Vec::new();
-        by_number.resize_with(last as usize + 1, || None);
+        let mut all = Vec::new();
         let mut room = Vec::new();
-        for worker in registered() {
+        for worker in state.workers().filter(is_reached) {
             let lasts = worker.accepts_work() && !health.is_unhealthy(worker.id);
             let free = view.free.get(&worker.id).copied().unwrap_or(0);
             if lasts {
                 room.push(free);
             }
-            by_number[worker.id.0 as usize] = Some(End {
+            all.push(End {
                 worker,
                 lasts,
                 free,
@@ -220,15 +223,32 @@ impl<'a> Ends<'a> {
                 outgoing: 0,
             });
         }
-        Self { by_number, room }
+
+        let count = (all.len() * BUCKETS_PER_WORKER).next_power_of_two();
+        let mut buckets = vec![None; count];
+        for (position, end) in all.iter().enumerate() {
+            buckets[end.worker.id.0 as usize & (count - 1)] = Some((end.worker.id, position));
+        }
+        Self { all, buckets, room }
+    }
+
+    fn position(&self, worker: WorkerId) -> Option<usize> {
+        let (found, position) = self.buckets[worker.0 as usize & (self.buckets.len() - 1)]?;
+        if found == worker {
+            return Some(position);
+        }
+        self.all
+            .binary_search_by_key(&worker, |end| end.worker.id)
+            .ok()
     }
 
     fn for_worker(&self, worker: WorkerId) -> Option<&End<'a>> {
-        self.by_number.get(worker.0 as usize)?.as_ref()
+        self.all.get(self.position(worker)?)
     }
 
     fn of_mut(&mut self, worker: WorkerId) -> Option<&mut End<'a>> {
-        self.by_number.get_mut(worker.0 as usize)?.as_mut()
+        let position = self.position(worker)?;
+        self.all.get_mut(position)
     }
 
     /// Accounts for a copy at both of its ends.
@@ -287,9 +307,8 @@ impl<'a> Ends<'a> {
             .map(|end| end.worker.info.host.0.as_str())
             .collect();
         let to = self
-            .by_number
+            .all
             .iter()
-            .flatten()
             .filter(|end| end.lasts && end.free >= block.bytes)
             .filter(|end| end.incoming < bounds.weight_to_one_max)
             .filter(|end| !candidate.holders.contains(&end.worker.id))
@@ -313,7 +332,7 @@ impl<'a> Ends<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::{block, dataset, drain, expire, view, world};
+    use super::super::fixture::{block, dataset, drain, expire, register, view, world};
     use super::*;
 
     const BOUNDS: CopyBounds = CopyBounds {
@@ -457,6 +476,18 @@ mod tests {
         let mut state = world(&["a", "b"]);
         dataset(&mut state, "x", 2, &[&[1], &[1], &[1]]);
         assert_eq!(orders(&state, &[0, 25]), [(0, 1, 2), (1, 1, 2)]);
+    }
+
+    #[test]
+    fn billion_workers_that_have_left_cost_nothing() {
+        let mut state = world(&["a", "b"]);
+        state.last_worker = 1 << 30;
+        register(&mut state, 3, "c");
+        // It shares a bucket with the first worker.
+        let late = state.last_worker;
+        dataset(&mut state, "x", 2, &[&[1], &[late], &[1, late]]);
+        assert_eq!(orders(&state, &[0, 100]), [(0, 1, 2), (1, late, 2)]);
+        assert_eq!(Ends::new(&state, &view(&[])).buckets.len(), 16);
     }
 
     #[test]
