@@ -163,3 +163,19 @@ fn workers_past_their_time_make_room_for_a_new_one_if_a_job_waits() {
     run(&mut runner, "add worker-2 dataset-1.block-0");
     assert_eq!(run(&mut runner, both), "2 drains");
 }
+
+#[test]
+fn worker_that_has_handed_all_over_deletes_no_logs_while_another_is_away() {
+    let mut runner =
+        started("register alpha; register beta; register gamma; submit job reducers=1");
+    let states = run(
+        &mut runner,
+        "assign worker-1 job-1.0.0.plan-0; chunk worker-1 job-1.0.0.plan-0.1 0 splits=2; \
+         planned worker-1 job-1.0.0.plan-0.1; \
+         assign worker-1 job-1.0.0.map-0; mapped worker-1 job-1.0.0.map-0.1 7 log=5:1,2; \
+         assign worker-3 job-1.0.0.map-1; mapped worker-3 job-1.0.0.map-1.1 7 log=5:3; \
+         cancel job-1; expire worker-3; leave worker-1 idle",
+    );
+    assert!(has_left(runner.state(), WorkerId(1)), "{states}");
+    assert_eq!(runner.state().directory().iter().count(), 1);
+}

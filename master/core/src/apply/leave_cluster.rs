@@ -2,7 +2,7 @@
 //! [`crate::leaving`] decides which. If the worker starts again, it registers as a new one.
 
 use vivat_shared::caller::{Principal, Sort};
-use vivat_shared::ids::{DatasetId, JobId, WorkerEpoch};
+use vivat_shared::ids::{DatasetId, JobId, WorkerEpoch, WorkerId};
 use vivat_shared::logs::job_of_log_dataset;
 
 use super::effects::{forget_worker, let_go, release_dataset};
@@ -10,7 +10,7 @@ use super::{Context, drain_worker, remove_dataset, retry_job};
 use crate::command::{Event, Rejection, Reply};
 use crate::leaving::{LeaveRequest, LeaveStep, OWN_DRAIN_DEADLINE_MS, is_dispensable, next_step};
 use crate::level::Level;
-use crate::state::{Lifetime, Presence};
+use crate::state::{Dataset, Lifetime, Presence, State};
 
 pub(super) fn apply(context: &mut Context<'_>, request: LeaveRequest) -> Result<Reply, Rejection> {
     context.check_level(Level::V0_6)?;
@@ -45,6 +45,14 @@ fn remove(context: &mut Context<'_>, worker: WorkerEpoch) {
         let credit = state.admission.member(&who)?.credit;
         Some((who, credit))
     });
+    let incomplete: Vec<DatasetId> = state
+        .directory
+        .iter()
+        .filter(|dataset| {
+            is_dispensable(state, dataset) && loses_block(state, dataset, worker.worker)
+        })
+        .map(|dataset| dataset.id)
+        .collect();
     state.health.forget(worker.worker);
     let touched = forget_worker(state, worker.worker);
     if let Some((who, credit)) = member {
@@ -54,20 +62,30 @@ fn remove(context: &mut Context<'_>, worker: WorkerEpoch) {
     context.events.push(Event::WorkerStopped { worker });
     for dataset in touched {
         context.events.push(Event::DatasetChanged { dataset });
-        drop_if_incomplete(context, dataset);
+    }
+    for dataset in incomplete {
+        drop_dispensable(context, dataset);
     }
 }
 
+/// Returns true if this worker has a block of the dataset that no other registered one has. Blocks
+/// that it does not have are no reason to delete the dataset: their lost holders may come back.
+fn loses_block(state: &State, dataset: &Dataset, worker: WorkerId) -> bool {
+    dataset.blocks.is_held_by(worker)
+        && dataset.blocks.rows().iter().any(|row| {
+            row.workers.contains(&worker)
+                && row
+                    .workers
+                    .iter()
+                    .all(|holder| *holder == worker || !state.is_registered(*holder))
+        })
+}
+
 /// Deletes a dispensable dataset that cannot be read any more. It would count as lost data.
-fn drop_if_incomplete(context: &mut Context<'_>, id: DatasetId) {
-    let state = &*context.state;
-    let Some(dataset) = state.directory.get(id) else {
+fn drop_dispensable(context: &mut Context<'_>, id: DatasetId) {
+    let Some(dataset) = context.state.directory.get(id) else {
         return;
     };
-    if !is_dispensable(state, dataset) || state.is_readable(id) {
-        return;
-    }
-
     let readers: Vec<JobId> = dataset.readers.iter().copied().collect();
     if dataset.lifetime == Lifetime::Upload {
         remove_dataset::give_up_retries(context.state, id);

@@ -1,13 +1,15 @@
 //! S27: a worker that leaves takes no needed block, attempt or finished task with it.
 
-use vivat_shared::ids::{WorkerEpoch, WorkerId};
+use vivat_shared::ids::WorkerId;
 
 use super::{Violation, ensure};
+use crate::leaving::LeaveRequest;
 use crate::state::{Job, Lifetime, State, Worker};
 
 /// Compares the states just before and just after one `LeaveCluster` of a worker.
 #[must_use]
-pub fn check_leaving(before: &State, after: &State, worker: WorkerEpoch) -> Vec<Violation> {
+pub fn check_leaving(before: &State, after: &State, request: LeaveRequest) -> Vec<Violation> {
+    let worker = request.worker;
     let id = worker.worker;
     let (Some(known), None) = (before.worker(id), after.worker(id)) else {
         return Vec::new();
@@ -26,6 +28,7 @@ pub fn check_leaving(before: &State, after: &State, worker: WorkerEpoch) -> Vec<
         let is_users = dataset.lifetime != Lifetime::Upload
             && dataset.sealed.as_ref().is_none_or(|sealed| sealed.named);
         let is_needed = is_users
+            || !request.may_drop
             || dataset.readers.is_empty()
             || dataset
                 .readers

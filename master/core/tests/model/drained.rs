@@ -26,13 +26,14 @@ pub fn leave(world: &mut World, dice: [u16; 4]) {
     let worker = world.some_worker(dice);
     let before = world.state().clone();
     let modes = [LeaveMode::Idle, LeaveMode::Final, LeaveMode::Stay];
-    world.one(Command::LeaveCluster(LeaveRequest {
+    let request = LeaveRequest {
         worker,
         mode: modes[usize::from(dice[1] % 3)],
         may_drop: !dice[2].is_multiple_of(4),
         receives_upload: false,
-    }));
-    let violations = invariants::check_leaving(&before, world.state(), worker);
+    };
+    world.one(Command::LeaveCluster(request));
+    let violations = invariants::check_leaving(&before, world.state(), request);
     assert!(violations.is_empty(), "{violations:#?}");
     if world.state().workers().count() < before.workers().count() {
         world.seen.insert("worker left");

@@ -110,7 +110,7 @@ impl Oracle {
         for (position, command) in proposal.commands.iter().enumerate() {
             if let Command::LeaveCluster(request) = command {
                 let (earlier, later) = (state_after(position), state_after(position + 1));
-                for violation in invariants::check_leaving(&earlier, &later, request.worker) {
+                for violation in invariants::check_leaving(&earlier, &later, *request) {
                     self.report(super::Violation::new(violation.id, violation.detail));
                 }
             }
