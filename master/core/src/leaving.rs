@@ -80,7 +80,7 @@ pub(crate) fn is_dispensable(state: &State, dataset: &Dataset) -> bool {
 /// Counts what only this worker has.
 #[must_use]
 pub fn holdings(state: &State, worker: WorkerEpoch) -> Holdings {
-    let dispensable_blocks = state
+    let in_datasets = state
         .directory()
         .iter()
         .filter(|dataset| {
@@ -89,11 +89,17 @@ pub fn holdings(state: &State, worker: WorkerEpoch) -> Holdings {
         .flat_map(|dataset| dataset.blocks.rows())
         .filter(|row| drain::has_last_copy(state, worker.worker, &row.workers))
         .count() as u64;
+    let in_kept_tasks = state
+        .jobs()
+        .filter_map(|job| job.kept_tasks()?.output.as_ref())
+        .flat_map(|output| output.parts.values().flatten())
+        .filter(|block| drain::has_last_copy(state, worker.worker, &block.workers))
+        .count() as u64;
     let mut needed = drain::left(state, worker);
-    needed.blocks -= dispensable_blocks;
+    needed.blocks -= in_datasets;
     Holdings {
         needed,
-        dispensable_blocks,
+        dispensable_blocks: in_datasets + in_kept_tasks,
     }
 }
 

@@ -1,6 +1,9 @@
 //! Workers that leave the list by themselves (S27).
 
+use std::collections::BTreeMap;
+
 use vivat_core::leaving::{has_left, is_collecting};
+use vivat_core::placement::{CopyBounds, DiskView, replication};
 use vivat_shared::ids::WorkerId;
 
 use crate::script::Runner;
@@ -178,4 +181,29 @@ fn worker_that_has_handed_all_over_deletes_no_logs_while_another_is_away() {
     );
     assert!(has_left(runner.state(), WorkerId(1)), "{states}");
     assert_eq!(runner.state().directory().iter().count(), 1);
+}
+
+#[test]
+fn finished_parts_of_a_cancelled_job_are_handed_over() {
+    let mut runner = started("register alpha release=newest; register beta release=newest");
+    let states = run(
+        &mut runner,
+        "submit job reducers=2 dataset=out; assign worker-1 job-1.0.0.plan-0; \
+         planned worker-1 job-1.0.0.plan-0.1 fingerprint=7; assign worker-1 job-1.0.0.reduce-0; \
+         reduced worker-1 job-1.0.0.reduce-0.1 bytes=10 blocks=10:1; \
+         cancel job-1; leave worker-1 idle",
+    );
+    assert_eq!(states, "1 drains, 2 works");
+
+    let disks = DiskView {
+        free: [(WorkerId(2), 100)].into(),
+    };
+    let bounds = CopyBounds {
+        copies_max: 1,
+        weight_from_one_max: 1,
+        weight_to_one_max: 1,
+    };
+    let orders = replication(runner.state(), &disks, &BTreeMap::new(), bounds);
+    assert_eq!(orders.len(), 1);
+    assert_eq!(run(&mut runner, "leave worker-1 idle drop"), "2 works");
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{BlockId, WorkerId};
 
-use super::DiskView;
+use super::{DiskView, output_blocks};
 use crate::level::Level;
 use crate::state::{BlockRow, Dataset, State, Worker};
 
@@ -184,19 +184,9 @@ fn candidate<'a>(dataset: &'a Dataset, position: u32, row: &'a BlockRow) -> Opti
     Some(Candidate { block, holders })
 }
 
-/// Returns the blocks that running jobs have written into their outputs.
+/// Returns the blocks that jobs have written into their unfinished outputs.
 fn of_outputs(state: &State) -> impl Iterator<Item = Candidate<'_>> {
-    let directory = state.directory();
-    let outputs = directory.outputs().filter(|_| state.level() >= Level::V0_3);
-    let outputs = outputs.filter_map(|output| {
-        let current = state
-            .job(directory.writer(output)?)?
-            .active()?
-            .output
-            .as_ref();
-        current.filter(|current| current.dataset == output)
-    });
-    let blocks = outputs.flat_map(|output| output.parts.values().flatten());
+    let blocks = output_blocks(state).filter(move |_| state.level() >= Level::V0_3);
     blocks.map(|block| Candidate {
         block: block.summary,
         holders: &block.workers,

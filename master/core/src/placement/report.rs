@@ -75,6 +75,15 @@ pub fn is_listed(state: &State, block: BlockId, worker: WorkerId) -> bool {
     parts(state, block.dataset).any(|part| part.summary.id == block && has(part, worker))
 }
 
+/// Returns the blocks of outputs that are no datasets yet: those of running jobs, and those that
+/// failed jobs keep for a retry.
+pub(crate) fn output_blocks(state: &State) -> impl Iterator<Item = &ReplicatedBlock> {
+    state
+        .directory()
+        .outputs()
+        .flat_map(move |output| parts(state, output))
+}
+
 fn judge(state: &State, worker: WorkerId, block: BlockSummary, report: &mut Report) {
     let id = block.id;
     let directory = state.directory();
