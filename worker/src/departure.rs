@@ -28,10 +28,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval while nothing changes. Each call makes the leader look at this worker's blocks.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Dispensable blocks are given up if none was taken over for this long. Meanwhile the client of a
-/// job that has just ended can read its logs.
-const DROP_AFTER: Duration = Duration::from_secs(5);
-/// An idle worker gives up a handover that makes no progress for this long.
+/// Without another worker, dispensable blocks are given up after this time. Meanwhile the client of
+/// a job that has just ended can read its logs.
+const DROP_ALONE_AFTER: Duration = Duration::from_secs(5);
+/// With another worker, they are given up if none was taken over for this long. The leader allows
+/// one copy a minute.
+const DROP_AFTER: Duration = Duration::from_secs(70);
+/// An idle worker gives up a handover of needed data that makes no progress for this long.
 const STALL_MAX: Duration = Duration::from_secs(30);
 /// Then it takes work for at least this long.
 const PAUSE_AFTER_STALL: Duration = Duration::from_secs(300);
@@ -79,9 +82,11 @@ impl Progress {
         }
     }
 
-    /// Returns true if only dispensable blocks have kept the worker for this long.
-    fn may_drop(&self, after: Duration) -> bool {
-        self.answer.as_ref().is_some_and(is_unneeded) && self.since.elapsed() >= after
+    fn may_drop(&self) -> bool {
+        self.answer
+            .as_ref()
+            .and_then(drop_delay)
+            .is_some_and(|delay| self.since.elapsed() >= delay)
     }
 
     fn poll_interval(&self) -> Duration {
@@ -124,6 +129,18 @@ fn is_unneeded(answer: &v1::LeaveClusterResponse) -> bool {
         && answer.uploads == 0
 }
 
+/// Returns how long an answer must stay the same before dispensable blocks are given up. `None` if
+/// they are not what keeps the worker.
+fn drop_delay(answer: &v1::LeaveClusterResponse) -> Option<Duration> {
+    if answer.dispensable_blocks == 0 || !is_unneeded(answer) {
+        None
+    } else if answer.another_stays {
+        Some(DROP_AFTER)
+    } else {
+        Some(DROP_ALONE_AFTER)
+    }
+}
+
 impl Departure {
     /// Returns when the worker has left: because it had no attempt for the time `idle`, or because
     /// the time `after` has passed. Without either, it never returns.
@@ -157,10 +174,11 @@ impl Departure {
 
     async fn hand_over(&self, progress: &mut Progress, within: Option<Duration>) -> DepartureEnd {
         let began = Instant::now();
-        let drop_after = within.map_or(DROP_AFTER, |within| DROP_AFTER.min(within / 4));
         loop {
             let deadline = within.map(|within| (within / 2).saturating_sub(began.elapsed()));
-            let may_drop = progress.may_drop(drop_after);
+            // The last third of the time is left for the removal.
+            let is_late = within.is_some_and(|within| began.elapsed() >= within / 3 * 2);
+            let may_drop = is_late || progress.may_drop();
             let answer = self.ask(LeaveMode::Final, deadline, may_drop).await;
             if let Some(end) = self.record(progress, answer) {
                 return end;
@@ -179,10 +197,12 @@ impl Departure {
                 (seen, idle_since) = (activity(), Instant::now());
             }
             let is_idle = idle_since.elapsed() >= idle;
-            let is_stalled = progress.answer.is_some_and(|answer| answer.is_draining)
+            let is_stalled = progress
+                .answer
+                .is_some_and(|answer| answer.is_draining && drop_delay(&answer).is_none())
                 && progress.since.elapsed() >= STALL_MAX;
             if is_idle && !is_stalled {
-                let may_drop = progress.may_drop(DROP_AFTER);
+                let may_drop = progress.may_drop();
                 let answer = self.ask(LeaveMode::Idle, None, may_drop).await;
                 if let Some(end) = self.record(&mut progress, answer) {
                     return end;
@@ -332,5 +352,22 @@ impl Departure {
             .take(DATASETS_NAMED_MAX)
             .map(|dataset| dataset.0)
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logs_wait_for_a_slow_copy_only_if_another_worker_stays() {
+        let mut answer = v1::LeaveClusterResponse::default();
+        assert_eq!(drop_delay(&answer), None);
+        answer.dispensable_blocks = 1;
+        assert_eq!(drop_delay(&answer), Some(DROP_ALONE_AFTER));
+        answer.another_stays = true;
+        assert!(drop_delay(&answer) > Some(Duration::from_secs(60)));
+        answer.blocks_only_here = 1;
+        assert_eq!(drop_delay(&answer), None);
     }
 }

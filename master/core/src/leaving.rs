@@ -167,7 +167,9 @@ pub fn is_collecting(worker: &Worker) -> bool {
     has_own_drain(worker) && !worker.is_draining()
 }
 
-fn another_stays(state: &State, leaving: WorkerId) -> bool {
+/// Returns true if another worker is healthy and does not drain, so that it could take over data.
+#[must_use]
+pub fn another_stays(state: &State, leaving: WorkerId) -> bool {
     state
         .workers()
         .any(|other| other.id != leaving && lasting_holders(state, &[other.id]) > 0)

@@ -71,5 +71,6 @@ fn describe(state: &State, worker: WorkerEpoch, uploads: u64) -> v1::LeaveCluste
         segments_needed: holdings.needed.segments,
         uploads,
         dispensable_blocks: holdings.dispensable_blocks,
+        another_stays: leaving::another_stays(state, worker.worker),
     }
 }
