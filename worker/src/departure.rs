@@ -103,7 +103,10 @@ impl Progress {
             Some(answer) if answer.is_unsupported => {
                 tracing::warn!("cannot leave when idle until all masters are upgraded");
             }
-            Some(answer) if is_unneeded(&answer) => {}
+            Some(answer) if drop_delay(&answer).is_some() => {}
+            Some(answer) if is_unneeded(&answer) => {
+                tracing::info!("cannot leave yet: other holders of its blocks are silent");
+            }
             Some(answer) if answer.attempts_held > 0 => {
                 tracing::info!(
                     attempts = answer.attempts_held,

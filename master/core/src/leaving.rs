@@ -4,10 +4,13 @@
 //! two that leave together cannot count on each other. The leader asks the same function first, and
 //! proposes nothing while the worker just waits.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use vivat_shared::ids::{WorkerEpoch, WorkerId};
 
 use crate::drain::{self, Left};
+use crate::placement::output_blocks;
 use crate::query::lasting_holders;
 use crate::state::{Dataset, Job, Lifetime, State, Worker};
 
@@ -37,6 +40,8 @@ pub struct LeaveRequest {
     pub may_drop: bool,
     /// It has blocks of an open dataset. The directory may not list them yet.
     pub receives_upload: bool,
+    /// The other holders of one of its blocks have not shown yet that they are alive.
+    pub awaits_holders: bool,
 }
 
 /// What only one worker has.
@@ -103,6 +108,26 @@ pub fn holdings(state: &State, worker: WorkerEpoch) -> Holdings {
     }
 }
 
+/// Returns true if a block of this worker has other lasting holders, but none among the `heard`.
+///
+/// A dead worker stays registered until its lease ends, and spot machines often go together. So the
+/// state alone does not prove that a copy exists.
+#[must_use]
+pub fn awaits_holders(state: &State, worker: WorkerId, heard: &BTreeSet<WorkerId>) -> bool {
+    let is_alive = |holder: &WorkerId| {
+        *holder != worker && heard.contains(holder) && lasting_holders(state, &[*holder]) > 0
+    };
+    state
+        .directory()
+        .iter()
+        .filter(|dataset| dataset.blocks.is_held_by(worker))
+        .flat_map(|dataset| dataset.blocks.rows())
+        .map(|row| row.workers.as_slice())
+        .chain(output_blocks(state).map(|block| block.workers.as_slice()))
+        .filter(|holders| holders.contains(&worker) && !holders.iter().any(is_alive))
+        .any(|holders| !drain::has_last_copy(state, worker, holders))
+}
+
 /// Returns what a request of this worker changes now.
 #[must_use]
 pub fn next_step(state: &State, worker: &Worker, request: LeaveRequest) -> LeaveStep {
@@ -112,6 +137,7 @@ pub fn next_step(state: &State, worker: &Worker, request: LeaveRequest) -> Leave
     } = holdings(state, worker.current());
     let is_free = needed.is_nothing()
         && !request.receives_upload
+        && !request.awaits_holders
         && (dispensable_blocks == 0 || request.may_drop);
     if is_free && request.mode != LeaveMode::Stay {
         return LeaveStep::Remove;

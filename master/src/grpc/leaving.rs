@@ -41,6 +41,7 @@ pub(super) async fn leave_cluster(
         mode,
         may_drop: request.may_drop,
         receives_upload: uploads > 0,
+        awaits_holders: false,
     };
     let outcome = leader.leave_cluster(asked, request.deadline_ms).await;
     let answer = leader

@@ -1,5 +1,6 @@
 //! Drains a worker that asks for it, because it is about to exit, and takes it from the list.
 
+use tokio::time::Instant;
 use vivat_core::command::Command;
 use vivat_core::drain::{self, Left};
 use vivat_core::leaving::{self, LeaveRequest, LeaveStep};
@@ -13,14 +14,14 @@ const DEADLINE_SLACK_MS: u64 = 500;
 
 impl Leader {
     /// Proposes a worker's request to leave, if that would change something. Its attempts end
-    /// within `deadline_ms`, if there is one.
+    /// within `deadline_ms`, if there is one. This sets `awaits_holders`.
     ///
     /// # Errors
     ///
     /// Returns a [`LeaderError`], also if the worker has left already.
     pub async fn leave_cluster(
         &self,
-        request: LeaveRequest,
+        mut request: LeaveRequest,
         deadline_ms: Option<u64>,
     ) -> Result<(), LeaderError> {
         let worker = request.worker;
@@ -28,13 +29,20 @@ impl Leader {
         if let Some(deadline_ms) = deadline_ms {
             self.leave(worker, deadline_ms).await?;
         }
-        let step = self.raft.read(|state| {
-            state
-                .worker(worker.worker)
-                .map_or(LeaveStep::Wait, |known| {
-                    leaving::next_step(state, known, request)
-                })
-        });
+
+        let mut step = self.leave_step(request);
+        let is_free = step == LeaveStep::Remove;
+        let heard = self
+            .sessions()
+            .note_leaving(worker, is_free, Instant::now());
+        // Also a request that should only drain may remove the worker by the time it is applied.
+        request.awaits_holders = !is_free
+            || self
+                .raft
+                .read(|state| leaving::awaits_holders(state, worker.worker, &heard));
+        if is_free && request.awaits_holders {
+            step = self.leave_step(request);
+        }
         if step == LeaveStep::Wait {
             return Ok(());
         }
@@ -56,6 +64,16 @@ impl Leader {
             tracing::info!(worker_id = %worker.worker, "worker has left");
         }
         Ok(())
+    }
+
+    fn leave_step(&self, request: LeaveRequest) -> LeaveStep {
+        self.raft.read(|state| {
+            state
+                .worker(request.worker.worker)
+                .map_or(LeaveStep::Wait, |known| {
+                    leaving::next_step(state, known, request)
+                })
+        })
     }
 
     /// Drains a worker, so that its attempts end within `deadline_ms`. Returns what the cluster

@@ -14,6 +14,7 @@ mod failover;
 mod fatal;
 mod jobs;
 mod leases;
+mod leaving;
 mod process;
 mod pulls;
 mod segments;

@@ -31,6 +31,7 @@ pub fn leave(world: &mut World, dice: [u16; 4]) {
         mode: modes[usize::from(dice[1] % 3)],
         may_drop: !dice[2].is_multiple_of(4),
         receives_upload: false,
+        awaits_holders: false,
     };
     world.one(Command::LeaveCluster(request));
     let violations = invariants::check_leaving(&before, world.state(), request);

@@ -16,5 +16,6 @@ pub(super) fn command(runner: &Runner, words: &Words<'_>) -> Command {
         },
         may_drop: words.has("drop"),
         receives_upload: words.has("upload"),
+        awaits_holders: false,
     })
 }

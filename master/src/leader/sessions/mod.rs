@@ -46,6 +46,8 @@ struct Session {
     begun_at: Instant,
     believed_until: Instant,
     heard_at: Option<Instant>,
+    /// Since when it has been asking to leave, and the state has allowed that.
+    free_since: Option<Instant>,
     /// True while a proposed expiry is not answered.
     expiring: bool,
     held: BTreeSet<AttemptId>,
@@ -77,6 +79,7 @@ impl Session {
             begun_at: now,
             believed_until: now + lease,
             heard_at: None,
+            free_since: None,
             expiring: false,
             held: BTreeSet::new(),
             progress: BTreeMap::new(),
@@ -376,6 +379,29 @@ impl Sessions {
     pub(super) fn has_heard(&self, worker: WorkerEpoch, since: Instant) -> bool {
         let session = self.by_worker.get(&worker.worker);
         session.is_some_and(|session| session.heard_at > Some(since))
+    }
+
+    /// Notes whether the state allows a worker to leave. If it does, returns the workers that have
+    /// sent something since it began to.
+    pub(super) fn note_leaving(
+        &mut self,
+        worker: WorkerEpoch,
+        is_free: bool,
+        now: Instant,
+    ) -> BTreeSet<WorkerId> {
+        let Some(leaving) = self.session_mut(worker) else {
+            return BTreeSet::new();
+        };
+        if !is_free {
+            leaving.free_since = None;
+            return BTreeSet::new();
+        }
+        let since = *leaving.free_since.get_or_insert(now);
+        self.by_worker
+            .iter()
+            .filter(|(_, session)| session.heard_at > Some(since))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Returns how long ago each worker last sent something.

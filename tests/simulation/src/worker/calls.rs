@@ -72,6 +72,7 @@ impl World {
                 mode,
                 may_drop: self.env.dice.chance(500),
                 receives_upload: false,
+                awaits_holders: false,
             };
             self.call(at, Pending::Leave, Request::Leave(request));
         }
