@@ -38,7 +38,7 @@ pub struct LeaveRequest {
     pub mode: LeaveMode,
     /// It has waited long enough for others to take its dispensable blocks.
     pub may_drop: bool,
-    /// It has blocks of an open dataset. The directory may not list them yet.
+    /// It has or awaits blocks of an open dataset. The directory may not list them yet.
     pub receives_upload: bool,
     /// The other holders of one of its blocks have not shown yet that they are alive.
     pub awaits_holders: bool,

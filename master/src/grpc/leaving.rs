@@ -29,13 +29,7 @@ pub(super) async fn leave_cluster(
         });
     }
 
-    let uploads = leader.raft().read(|state| {
-        state
-            .directory()
-            .open()
-            .filter(|dataset| request.datasets.contains(&dataset.0))
-            .count() as u64
-    });
+    let uploads = leader.count_uploads(worker.worker, &request.datasets);
     let asked = LeaveRequest {
         worker,
         mode,

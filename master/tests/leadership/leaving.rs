@@ -67,3 +67,20 @@ async fn worker_leaves_only_after_the_other_holder_of_its_block_was_heard_again(
     other.heartbeat(channel, &[]).await.unwrap();
     assert!(leave(&cluster, &leaving).await.has_left);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_waits_for_an_upload_whose_first_block_is_on_its_way() {
+    let (cluster, dataset) = cluster_with_dataset().await;
+    let chosen = Worker::register(&cluster, "chosen").await;
+    let request = v1::PlaceBlocksRequest {
+        dataset,
+        block_bytes: 10,
+        ..v1::PlaceBlocksRequest::default()
+    };
+    let mut data = DataServiceClient::new(cluster.leader_channel().await);
+    data.place_blocks(request).await.unwrap();
+
+    let later = Worker::register(&cluster, "later").await;
+    assert_eq!(leave(&cluster, &chosen).await.uploads, 1);
+    assert!(leave(&cluster, &later).await.has_left);
+}

@@ -88,6 +88,8 @@ struct Seen {
     limits: BTreeMap<WorkerId, WorkerLimit>,
     /// When an open dataset was last written to, or first seen by this leader.
     touched: BTreeMap<DatasetId, Instant>,
+    /// The workers in the pipelines of each open dataset. Blocks may be on their way to them.
+    placed: BTreeMap<DatasetId, BTreeSet<WorkerId>>,
     /// When the client of an upload without a job last called, or this leader first saw it.
     renewed: BTreeMap<DatasetId, Instant>,
     running_parts: running_parts::RunningParts,
@@ -292,7 +294,8 @@ impl Leader {
     /// Returns pipelines for the next blocks of a dataset, best first. If there are fewer workers
     /// than replicas, pipelines are shorter, but each has at least one worker.
     pub fn place(&self, request: &PlaceRequest) -> Vec<Vec<Holder>> {
-        self.touch(request.dataset);
+        let dataset = request.dataset;
+        self.touch(dataset);
         let (view, turn) = {
             let mut seen = self.data.seen();
             seen.turn += 1;
@@ -311,14 +314,35 @@ impl Leader {
             near_host: Some(request.near_host.as_str()).filter(|host| !host.is_empty()),
             turn,
         };
-        self.raft.read(|state| {
+        let pipelines: Vec<Vec<Holder>> = self.raft.read(|state| {
             let pipelines = placement::place(state, &view, &request);
             let hop = |worker: WorkerId| holder(state, worker);
             pipelines
                 .into_iter()
                 .map(|workers| workers.into_iter().filter_map(hop).collect())
                 .collect()
-        })
+        });
+        let workers = pipelines.iter().flatten().map(|hop| hop.worker);
+        self.data
+            .seen()
+            .placed
+            .entry(dataset)
+            .or_default()
+            .extend(workers);
+        pipelines
+    }
+
+    /// Counts the open datasets of which a worker has blocks, or is about to get some. `held` has
+    /// the numbers of the datasets on its disk.
+    pub(crate) fn count_uploads(&self, worker: WorkerId, held: &[u64]) -> u64 {
+        let open: Vec<DatasetId> = self.raft.read(|state| state.directory().open().collect());
+        let seen = self.data.seen();
+        open.into_iter()
+            .filter(|dataset| {
+                let placed = seen.placed.get(dataset);
+                held.contains(&dataset.0) || placed.is_some_and(|placed| placed.contains(&worker))
+            })
+            .count() as u64
     }
 
     /// Notes the size of a running task's part, and fails its job beyond the owner's limit.
@@ -340,6 +364,7 @@ impl Leader {
         let idle: Vec<DatasetId> = {
             let now = Instant::now();
             let mut seen = self.data.seen();
+            seen.placed.retain(|dataset, _| open.contains(dataset));
             let touched = &mut seen.touched;
             touched.retain(|dataset, _| open.contains(dataset));
             let is_idle = |dataset: &DatasetId| {
