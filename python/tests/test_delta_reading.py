@@ -110,7 +110,7 @@ def test_each_version_has_its_own_rows_also_after_compaction(changed: Path) -> N
     for version in range(4):
         (changed / f"_delta_log/{version:020}.json").unlink()
     assert ids(changed) == [0, 2, 3, 4, 5, 6]
-    with pytest.raises(vivat.VivatError, match="no version 1, which a vacuum"):
+    with pytest.raises(vivat.VivatError, match="no version 1; a vacuum"):
         ids(f"read('{changed}', version => 1)")
 
 

@@ -211,7 +211,7 @@ fn snapshot(engine: &DeltaEngine, version: Option<u64>) -> KernelResult<Snapshot
             {
                 let newest = newest.version();
                 let reason = if version < newest {
-                    ", which a vacuum or another tool has cleaned away"
+                    "; a vacuum or another tool has cleaned it away"
                 } else {
                     ""
                 };
