@@ -122,13 +122,11 @@ def test_slow_down_lowers_the_number_of_requests(store: DistantStore) -> None:
 
     def refuse_at_first(kind: str, key: str, answer: Answer) -> Answer:
         at_once.extend([store.open["GET"]] * (kind == "GET"))
-        # A store that serves nothing would get only single requests.
-        is_refused = len(at_once) <= 150 and len(at_once) % 5 > 0
-        return error(503, "SlowDown") if is_refused else answer
+        return error(503, "SlowDown") if 0 < len(at_once) <= 120 else answer
 
     store.delay_seconds, store.tamper = 0.05, refuse_at_first
-    assert lines("sql", "select n from 's3://b/csv/'") == ALL_ROWS
-    assert max(at_once[145:165]) <= 12
+    assert lines("sql", "select n from 's3://b/csv/'", "--outage-wait=0") == ALL_ROWS
+    assert max(at_once[115:135]) <= 12
 
 
 def test_object_that_changes_after_the_plan_fails_the_job(store: DistantStore) -> None:

@@ -7,6 +7,9 @@
 //! While it is open, the calls of an attempt take turns, and together have six tries. Then all of
 //! them fail, and a later call has at most one try. Attempts do not wait for each other, so a key
 //! that always fails stops no other job. A store that refuses only some requests keeps it closed.
+//!
+//! A store that throttles may refuse a whole burst, and serve fewer requests a second later. So
+//! shortly after it has served one, 429 and 503 open the breaker only if one call gets six of them.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,6 +35,8 @@ use super::tries::{Call, Reply};
 
 /// So many failed tries in a row open the breaker.
 const FAILURES_TO_OPEN: u32 = 6;
+/// For this long after a served request, 429 and 503 may only ask for fewer requests.
+const THROTTLING_TIME: Duration = Duration::from_secs(10);
 /// The tries that the calls of one attempt share while it is open.
 const PROBES_MAX: u32 = 6;
 /// The first pause between the tries of two different calls. It doubles, and the six tries must
@@ -71,7 +76,6 @@ impl Breakers {
         let breaker = Arc::new(Breaker {
             store: key.0.clone(),
             is_clients: self.are_clients,
-            has_served: AtomicBool::new(false),
             state: Mutex::default(),
         });
         by_store.retain(|_, other| other.strong_count() > 0);
@@ -84,12 +88,12 @@ impl Breakers {
 pub(super) struct Breaker {
     store: String,
     is_clients: bool,
-    has_served: AtomicBool,
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
+    last_served: Option<Instant>,
     /// The tries that have failed since a request was served.
     failures: u32,
     open: Option<Open>,
@@ -177,13 +181,18 @@ impl Breaker {
 
     /// Returns true if a command line should wait through this outage. Masters decide for workers.
     pub(super) fn lets_client_wait(&self, outage: &StoreOutage) -> bool {
-        self.is_clients && (outage.is_certain || self.has_served.load(Ordering::Relaxed))
+        self.is_clients && (outage.is_certain || self.state.lock().last_served.is_some())
     }
 
-    pub(super) fn note_failure(&self) {
+    /// Counts a failed try. `is_busy` is true after 429 or 503.
+    pub(super) fn note_failure(&self, is_busy: bool, failures_of_call: u32) {
         let mut state = self.state.lock();
         state.failures = state.failures.saturating_add(1);
-        if state.failures >= FAILURES_TO_OPEN {
+        let has_just_served = state
+            .last_served
+            .is_some_and(|served| served.elapsed() < THROTTLING_TIME);
+        let is_throttling = is_busy && has_just_served && failures_of_call < FAILURES_TO_OPEN;
+        if state.failures >= FAILURES_TO_OPEN && !is_throttling {
             state.open.get_or_insert_default();
         }
     }
@@ -224,8 +233,11 @@ impl Breaker {
     }
 
     fn close(&self) {
-        self.has_served.store(true, Ordering::Relaxed);
-        let before = std::mem::take(&mut *self.state.lock());
+        let served = State {
+            last_served: Some(Instant::now()),
+            ..State::default()
+        };
+        let before = std::mem::replace(&mut *self.state.lock(), served);
         if let Some(open) = before.open {
             open.closed.cancel();
         }

@@ -111,6 +111,28 @@ async fn throttling_fails_no_call() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn refused_burst_is_no_outage_if_the_store_has_just_served() {
+    let store = Store::new(&Breakers::default());
+    store.call(&|_| 200).await.unwrap();
+    let status = |number| if number <= 120 { 503 } else { 200 };
+    assert_eq!(store.attempt(&Arc::default(), status).await, 0);
+
+    // If the refusals go on, the store is spared after all.
+    for requests_max in [6 * CALLS + 6, 6] {
+        store.take_requests();
+        store.attempt(&Arc::default(), |_| 503).await;
+        assert!(store.take_requests() <= requests_max);
+    }
+
+    // A worker that meets the outage late does not begin with throttling.
+    store.call(&|_| 200).await.unwrap();
+    tokio::time::advance(Duration::from_secs(30)).await;
+    store.take_requests();
+    store.attempt(&Arc::default(), |_| 503).await;
+    assert_eq!(store.take_requests(), CALLS + 6);
+}
+
+#[tokio::test(start_paused = true)]
 async fn key_that_always_fails_stops_no_other_attempt() {
     let store = Store::new(&Breakers::default());
     let (bad, good) = (Arc::default(), Arc::default());

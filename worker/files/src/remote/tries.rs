@@ -207,7 +207,7 @@ impl Tries {
             answer: detail.to_owned(),
             is_certain,
         };
-        breaker.note_failure();
+        breaker.note_failure(is_certain, self.failed);
         let is_last = turn.is_some_and(|mut turn| turn.note_failure(&self.call, outage.clone()));
         Some(Absent {
             breaker,
