@@ -151,8 +151,8 @@ def test_log_and_checkpoints_stay_small_and_loads_go_on() -> None:
 
     assert held("table-sweep kill 3", "vacuum 'lake'").wait(120) != 0
     sql("vacuum 'lake'")
-    assert min(LOG.glob("*.json")) == commit(8)
-    assert (rows(8), rows()) == (list(range(9)), list(range(13)))
+    assert min(LOG.glob("*.json")) == commit(6)
+    assert (rows(6), rows()) == (list(range(7)), list(range(13)))
     assert deltalake.DeltaTable(TABLE).transaction_version("theirs") == 7
     sql(*AT_ONCE)
     assert "no new files, 12 loaded before" in sql(*LOAD).stderr
@@ -202,8 +202,11 @@ def test_append_advises_optimize_until_that_has_run() -> None:
     assert len(rows()) == 98
 
 
-def test_erased_value_leaves_the_log_of_a_quiet_table() -> None:
+@pytest.mark.parametrize("has_checkpoint", [False, True])
+def test_erased_value_leaves_the_log_of_a_quiet_table(has_checkpoint: bool) -> None:
     deltalake.write_deltalake(TABLE, pa.table({"n": [1, 2], "mail": ["ann@x.org", "bob@x.org"]}))
+    if has_checkpoint:
+        deltalake.DeltaTable(TABLE).create_checkpoint()
     sql("delete from 'lake' where mail = 'ann@x.org'")
     let_days_pass(400)
 

@@ -52,6 +52,8 @@ pub trait LogUpkeep {
     fn live_files(&self) -> io::Result<Vec<String>>;
     /// Returns the removed files that the last checkpoint and the later commits have.
     fn tombstones(&self) -> io::Result<Vec<Tombstone>>;
+    /// Returns true if an earlier version has such files, and the log still has that version.
+    fn has_tombstones_at(&self, version: u64) -> io::Result<bool>;
     /// Reads commits, and returns them in the same order. One that is gone is `None`.
     fn commits(&self, versions: &[u64]) -> io::Result<Vec<Option<CommitContents>>>;
     /// Returns a transaction id as an earlier version has it, if the log still has that version.

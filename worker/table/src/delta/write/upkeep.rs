@@ -84,6 +84,13 @@ impl LogUpkeep for Log {
         self.tombstones_in(self.current()?).map_err(into_io)
     }
 
+    fn has_tombstones_at(&self, version: u64) -> io::Result<bool> {
+        let Some(snapshot) = self.earlier(version)? else {
+            return Ok(false);
+        };
+        Ok(!self.tombstones_in(&snapshot).map_err(into_io)?.is_empty())
+    }
+
     fn commits(&self, versions: &[u64]) -> io::Result<Vec<Option<CommitContents>>> {
         let found = read_versions(&*self.folder, versions.iter().copied())?;
         iter::zip(versions, found)

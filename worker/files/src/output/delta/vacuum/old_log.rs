@@ -4,8 +4,11 @@
 //! commit stays, unless the table's last change was a removal: `delete ... where email = 'x'` would
 //! then show the address for ever. Readers need the commit of the newest version, so an empty
 //! version is added before that one goes.
+//!
+//! If only a few appends follow an existing checkpoint, the log begins with that one instead.
 
 use std::io;
+use std::ops::RangeInclusive;
 
 use vivat_engine::delta_log::DeltaLog;
 use vivat_engine::delta_upkeep::Retention;
@@ -14,6 +17,9 @@ use vivat_shared::delta::{commit_name, log_version};
 use super::inventory::Inventory;
 use crate::output::delta::{DeltaTable, Exclusion};
 use crate::output::faults::point;
+
+/// So many expired appends are not worth another checkpoint, which lists all files of the table.
+const EXPIRED_APPENDS_MAX: u64 = 9;
 
 /// The part of a log that has expired.
 pub(super) struct OldLog {
@@ -39,11 +45,10 @@ impl OldLog {
             return Ok(None);
         };
         let (log, version) = (&inventory.log, version.min(oldest_kept));
-        let existing = log.checkpoint_up_to(version)?.unwrap_or(0);
-        let checkpoint = if log.can_checkpoint(version)? {
-            version
-        } else {
-            existing
+        let checkpoint = match log.checkpoint_up_to(version)? {
+            Some(existing) if has_only_few_appends(log.as_ref(), existing..=version)? => existing,
+            _ if log.can_checkpoint(version)? => version,
+            existing => existing.unwrap_or(0),
         };
 
         let files: Vec<String> = inventory
@@ -117,4 +122,21 @@ impl OldLog {
         table.record_commit(&writer)?;
         Ok(Some(writer.version))
     }
+}
+
+/// Returns true if these versions are few, and neither their commits nor the checkpoint of the
+/// first can show an erased value.
+fn has_only_few_appends(log: &dyn DeltaLog, versions: RangeInclusive<u64>) -> io::Result<bool> {
+    let (first, last) = (*versions.start(), *versions.end());
+    if last - first > EXPIRED_APPENDS_MAX
+        || log.has_tombstones_at(first)?
+        || log.has_tombstones_at(last)?
+    {
+        return Ok(false);
+    }
+    let commits = log.commits(&versions.collect::<Vec<_>>())?;
+    Ok(commits
+        .iter()
+        .flatten()
+        .all(|commit| !commit.shows_removed_values))
 }
