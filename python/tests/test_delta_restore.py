@@ -46,7 +46,7 @@ def test_files_that_were_loaded_since_count_as_new_again() -> None:
     assert vivat.execute(f"restore 'lake' to timestamp '{first}'")["restore"]["new_inputs"] == 5
     assert rows() == [0] and DeltaTable(TABLE).transaction_version("theirs") == 7
 
-    for ledger in TABLE.glob("_vivat/*loads/*"):
+    for ledger in TABLE.glob("_vivat/loads/*"):
         ledger.unlink()
     assert "--yes" in sql("restore 'lake' to version 3", code=4).stderr
     sql("restore 'lake' to version 3", "--yes")

@@ -282,10 +282,8 @@ def test_ledger_outlasts_checkpoints_its_own_compaction_and_a_vacuum() -> None:
         arrive(number)
         says(load(), 0, f"1 new file, {number} loaded before")
     assert len(list(Path("lake/_delta_log").glob("*.checkpoint.parquet"))) == 3
-    assert len(list(Path("lake/_vivat/loads").iterdir())) == 3
-    assert len(list(Path("lake/_vivat/replaced-loads").iterdir())) == 32
     vivat.execute("vacuum 'lake' retain 0 hours", yes=True)
-    assert len(list(Path("lake/_vivat").glob("*loads/*"))) == 3
+    assert len(list(Path("lake/_vivat/loads").iterdir())) == 3
 
     # A reader of the checkpoint needs none of the commits before it.
     for version in range(30):

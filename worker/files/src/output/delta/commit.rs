@@ -417,17 +417,9 @@ impl DeltaTable {
             transactions.push((ledger::APPLICATION.to_owned(), id));
         }
 
-        let has_won = self.write_version(log, writer, commits, garbage, |log| {
+        self.write_version(log, writer, commits, garbage, |log| {
             log.commit(&staged.commit, &transactions)
-        })?;
-        if has_won && let StagedLedger::Written(_, own) = &staged.ledger {
-            let copied = rebased.unwrap_or(own).copy_replaced(self.store.as_ref());
-            if let Err(error) = copied.and_then(|originals| self.store.remove_all(originals)) {
-                // Restores and vacuums find them in either folder.
-                tracing::warn!(output = self.display, error = %error, "cannot move old ledgers");
-            }
-        }
-        Ok(has_won)
+        })
     }
 
     /// Returns the data files of the job's attempts that were not accepted.

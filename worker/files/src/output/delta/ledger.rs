@@ -18,9 +18,7 @@ use super::conflict::Conflict;
 
 /// The application whose transaction id names the last ledger.
 pub(super) const APPLICATION: &str = "vivat-loads";
-const FOLDER: &str = "_vivat/loads/";
-/// The ledgers that no load needs any more wait here for a restore, or for a vacuum.
-const REPLACED_FOLDER: &str = "_vivat/replaced-loads/";
+pub(super) const FOLDER: &str = "_vivat/loads/";
 const FORMAT_VERSION: u32 = 1;
 /// A ledger absorbs the one before it, unless that lists this many times more files. So a chain of
 /// a million files has fewer than ten ledgers.
@@ -306,19 +304,6 @@ pub(super) fn name(id: i64) -> String {
     format!("{FOLDER}{id}.json")
 }
 
-fn replaced_name(id: i64) -> String {
-    format!("{REPLACED_FOLDER}{id}.json")
-}
-
-/// Returns `None` unless this file of a table is a ledger.
-pub(super) fn id_of(name: &str) -> Option<i64> {
-    name.strip_prefix(FOLDER)
-        .or_else(|| name.strip_prefix(REPLACED_FOLDER))?
-        .strip_suffix(".json")?
-        .parse()
-        .ok()
-}
-
 impl Ledger {
     /// Writes it under a new id, and returns that.
     pub(super) fn write(&self, folder: &dyn TableFolder) -> io::Result<i64> {
@@ -335,12 +320,7 @@ impl Ledger {
 
     /// Returns `None` if there is no such ledger.
     pub(super) fn read(folder: &dyn TableFolder, id: i64) -> io::Result<Option<Self>> {
-        // This order finds a ledger that is being moved, because its copy is written first.
-        let mut json = folder.get(&name(id))?;
-        if json.is_none() {
-            json = folder.get(&replaced_name(id))?;
-        }
-        let Some(json) = json else {
+        let Some(json) = folder.get(&name(id))? else {
             return Ok(None);
         };
         let refused = |problem: &str| io::Error::other(format!("{} {problem}", name(id)));
@@ -354,25 +334,6 @@ impl Ledger {
         }
         let ledger = serde_json::from_str(stored.ledger.get());
         ledger.map(Some).map_err(|_| damaged())
-    }
-
-    /// Copies the ledgers that only its parent has needed to the folder of replaced ones, and
-    /// returns the names of the originals. A rival of an earlier release may still be reading the
-    /// parent's chain, so that stays.
-    pub(super) fn copy_replaced(&self, folder: &dyn TableFolder) -> io::Result<Vec<String>> {
-        let Some(parent) = self.parent() else {
-            return Ok(Vec::new());
-        };
-        let mut originals = Vec::new();
-        for id in Self::read(folder, parent)?.unwrap_or_default().earlier {
-            if !self.earlier.contains(&id)
-                && let Some(json) = folder.get(&name(id))?
-            {
-                folder.put(&replaced_name(id), &json)?;
-                originals.push(name(id));
-            }
-        }
-        Ok(originals)
     }
 
     /// Returns the ledgers that list the files which this one does not.

@@ -5,7 +5,6 @@
 //! _delta_log/                     each commit creates the next version, unless that is taken
 //! _vivat/marker                   says that the folder is a table, also before its first commit
 //! _vivat/loads/ID.json            the ledgers: which inputs were loaded
-//! _vivat/replaced-loads/ID.json   those that only a restore needs
 //! _vivat/writer, _vivat/commits/  who writes it, where commits cannot exclude each other
 //! _vivat/_pending/TAG.*           what a job's plan has seen, and the journals of its attempts
 //! ```

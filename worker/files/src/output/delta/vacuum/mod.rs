@@ -301,7 +301,7 @@ impl DeltaTable {
     ) -> io::Result<Vec<String>> {
         let (mut kept, mut others) = (references.kept_ledgers.clone(), HashSet::new());
         for entry in &inventory.listed {
-            let Some(id) = ledger::id_of(&entry.name) else {
+            let Some(id) = ledger_id(&entry.name) else {
                 continue;
             };
             if references.earlier_ledgers.contains(&id) || entry.modified_ms < abandoned_ms {
@@ -324,13 +324,15 @@ impl DeltaTable {
                 None => {}
             }
         }
-        Ok(inventory
-            .listed
-            .iter()
-            .filter(|entry| ledger::id_of(&entry.name).is_some_and(|id| others.contains(&id)))
-            .map(|entry| entry.name.clone())
-            .collect())
+        Ok(others.into_iter().map(ledger::name).collect())
     }
+}
+
+fn ledger_id(name: &str) -> Option<i64> {
+    name.strip_prefix(ledger::FOLDER)?
+        .strip_suffix(".json")?
+        .parse()
+        .ok()
 }
 
 fn first_names(files: &[&Entry]) -> Vec<String> {
