@@ -98,8 +98,8 @@ impl Difference {
                 "the hours of a duration include its whole days",
                 "for the rest, write hour(b - a) % 24; for all, epoch(b - a) / 3600"),
             Self::GuessedDays => (
-                "`day` or `hour` has split a computed interval by its length alone",
-                "take them where it is computed, as in hour((b - a) * 3), or write epoch(x)"),
+                "a part like `day` or `hour` has split a computed interval by its length alone",
+                "take the part where it is computed, as in hour((b - a) * 3), or write epoch(x)"),
             Self::ZoneClock => (
                 "after `at time zone`, a time without a zone has kept the clock of that zone",
                 "for the clock of UTC, add at time zone 'UTC'"),

@@ -5,9 +5,10 @@
 //! ```
 //!
 //! Arrow makes only hours of a duration. The interval itself keeps them, because its order and its
-//! sum with a local time would change with days. So only `day` and `hour` see the days.
+//! sum with a local time would change with days. So only parts like `hour` see the days.
 //! Those of a column are guessed from its hours, unless `day_columns` finds its operands.
 
+use datafusion::arrow::compute::DatePart;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, Result};
@@ -21,6 +22,15 @@ use crate::trees::RewriteTree;
 
 /// An operator, and the position of one of its columns.
 type Source = (LogicalPlan, usize);
+
+/// Returns true if days can change this part. A day less 90 minutes has the minute -30, not 30.
+pub(super) fn depends_on_days(part: DatePart) -> bool {
+    use DatePart::{Day, Hour, Microsecond, Millisecond, Minute, Second};
+    matches!(
+        part,
+        Day | Hour | Minute | Second | Millisecond | Microsecond
+    )
+}
 
 impl Coercion {
     /// Gives days to the durations within an interval.

@@ -3,7 +3,6 @@
 use std::iter::once;
 use std::sync::Arc;
 
-use datafusion::arrow::compute::DatePart;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::functions::expr_fn::nullif;
@@ -121,7 +120,7 @@ impl Coercion {
                 Ok(())
             }
             ("date_part", [part, interval])
-                if matches!(date_part(part), Some(DatePart::Day | DatePart::Hour))
+                if date_part(part).is_some_and(super::days::depends_on_days)
                     && matches!(scope.data_type(interval), DataType::Interval(_)) =>
             {
                 *interval = self.give_days(std::mem::take(interval), scope)?.data;

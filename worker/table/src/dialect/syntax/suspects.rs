@@ -95,7 +95,7 @@ fn possible(expr: &Expr) -> &'static [Difference] {
             "avg" | "mean" => &[DecimalAverage],
             "concat" | "concat_ws" => &[TimeAsText],
             "hour" | "date_part" | "datepart" => &[AllHours, GuessedDays],
-            "day" | "dayofmonth" => &[GuessedDays],
+            "day" | "dayofmonth" | "minute" | "second" => &[GuessedDays],
             "list_sort" | "array_sort" => &[ListNullsFirst],
             _ => &[],
         },
