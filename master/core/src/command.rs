@@ -9,6 +9,7 @@ mod batch;
 mod data;
 pub mod encoding;
 mod event;
+mod leaving;
 mod schedules;
 mod seats;
 mod sharing;
@@ -31,13 +32,13 @@ use vivat_shared::secrets::Announcement;
 use vivat_shared::size_code::SizeCode;
 use vivat_shared::submission::Submission;
 
-use crate::leaving::LeaveRequest;
 use crate::level::Level;
 
 pub use admission::{AdmissionCommand, JoinProof, Party, Verifier};
 pub use batch::Batch;
 pub use data::{DataCommand, DatasetSeal};
 pub use event::Event;
+pub use leaving::{LeaveMode, LeaveRequest};
 pub use schedules::{Advance, Due, FilledJob, ScheduleCommand};
 pub use seats::{Joining, SeatChange, SeatCommand};
 pub use sharing::ShareCommand;

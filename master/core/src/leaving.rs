@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use vivat_shared::ids::{WorkerEpoch, WorkerId};
 
+pub use crate::command::{LeaveMode, LeaveRequest};
 use crate::drain::{self, Left};
 use crate::placement::output_blocks;
 use crate::query::lasting_holders;
@@ -17,32 +17,6 @@ use crate::state::{Dataset, Job, Lifetime, State, Worker};
 /// The deadline of a drain that a worker has begun itself. It never passes. It tells this drain
 /// from an admin's, which the worker may not end.
 pub(crate) const OWN_DRAIN_DEADLINE_MS: u64 = u64::MAX;
-
-/// What a worker wants.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LeaveMode {
-    /// It has no work. It drains only while another worker could take over its data.
-    Idle,
-    /// Its time is up, or it was told to stop. It takes no more work in any case.
-    Final,
-    /// It was idle, but gives up for now and takes work again.
-    Stay,
-}
-
-/// A worker's request to leave.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LeaveRequest {
-    /// The worker; its epoch must be current.
-    pub worker: WorkerEpoch,
-    /// What it wants.
-    pub mode: LeaveMode,
-    /// It has waited long enough for others to take its dispensable blocks.
-    pub may_drop: bool,
-    /// It has or awaits blocks of an open dataset. The directory may not list them yet.
-    pub receives_upload: bool,
-    /// The other holders of one of its blocks have not shown yet that they are alive.
-    pub awaits_holders: bool,
-}
 
 /// What only one worker has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,17 +13,15 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::compat;
 use vivat_shared::dataset::{DatasetSpec, REPLICAS_DEFAULT};
 use vivat_shared::identity::Name;
-use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::job::OutputLocation;
 use vivat_shared::quantity::describe_bytes;
 use vivat_shared::task_settings::writes_files;
 
 use crate::command::Rejection;
-use crate::state::{Dataset, DatasetOutput, Job, Lifetime, State};
+use crate::state::charges::Charge;
+use crate::state::{Dataset, DatasetOutput, Job, State};
 
-/// An upload or a printed result of this size may pass the limit, so that small queries still run.
-const SMALL_BYTES_MAX: u64 = 1024 * 1024;
-/// What all those of one owner may take together, with their copies.
+/// What an owner's small uploads and printed results may take together, with their copies.
 const SMALL_TOTAL_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// Returns the stored bytes of each owner who has any.
@@ -37,55 +35,6 @@ pub fn bytes_by_owner(state: &State) -> BTreeMap<Option<Name>, u64> {
         .into_iter()
         .map(|(owner, sum)| (owner, sum.bytes))
         .collect()
-}
-
-/// What each owner stores, with copies. An owner without any bytes has no entry.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct OwnerSums(BTreeMap<Option<Name>, Sum>);
-
-impl OwnerSums {
-    /// Counts a dataset if it has a name.
-    pub(crate) fn add(&mut self, dataset: &Dataset) {
-        if let Some(charge) = Charge::from_named(dataset) {
-            self.change(charge, u64::saturating_add);
-        }
-    }
-
-    /// Undoes [`Self::add`]. The dataset must not have changed since.
-    pub(crate) fn subtract(&mut self, dataset: &Dataset) {
-        if let Some(charge) = Charge::from_named(dataset) {
-            self.change(charge, u64::saturating_sub);
-        }
-    }
-
-    fn get(&self, owner: Option<&Name>) -> Sum {
-        self.0.get(&owner.cloned()).copied().unwrap_or_default()
-    }
-
-    fn change(&mut self, charge: Charge<'_>, operation: fn(u64, u64) -> u64) {
-        let owner = charge.owner.cloned();
-        let mut sum = self.0.remove(&owner).unwrap_or_default();
-        sum.change(charge, operation);
-        if sum.bytes > 0 {
-            self.0.insert(owner, sum);
-        }
-    }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Sum {
-    bytes: u64,
-    /// The part of `bytes` that is in small uploads and small printed results.
-    small_bytes: u64,
-}
-
-impl Sum {
-    fn change(&mut self, charge: Charge<'_>, operation: fn(u64, u64) -> u64) {
-        self.bytes = operation(self.bytes, charge.stored_bytes());
-        if charge.is_small_and_temporary() {
-            self.small_bytes = operation(self.small_bytes, charge.stored_bytes());
-        }
-    }
 }
 
 /// A write that does not fit its owner's limit.
@@ -233,41 +182,7 @@ fn check(state: &State, write: Charge<'_>, unnamed: &str) -> Result<(), LimitExc
     })
 }
 
-/// A dataset or an unfinished result, as it counts against an owner.
-#[derive(Debug, Clone, Copy)]
-struct Charge<'s> {
-    /// `None` before anything is written.
-    dataset: Option<DatasetId>,
-    owner: Option<&'s Name>,
-    /// `None` for an upload, and for a result that is called like its job. A result's lifetime
-    /// would not tell, because a short job ends before its client has marked it.
-    name: Option<&'s str>,
-    /// The size of one copy.
-    bytes: u64,
-    replicas: u8,
-}
-
 impl<'s> Charge<'s> {
-    fn from_dataset(dataset: &'s Dataset) -> Self {
-        let name = dataset.spec.name.as_str();
-        let is_temporary = match dataset.lifetime {
-            Lifetime::Upload | Lifetime::UntilFetched => true,
-            Lifetime::Permanent => dataset.job.is_some() && name.parse::<JobId>().is_ok(),
-        };
-        Self {
-            dataset: Some(dataset.id),
-            owner: dataset.owner.as_ref(),
-            name: (!is_temporary).then_some(name),
-            bytes: dataset.blocks.bytes_before(u32::MAX),
-            replicas: dataset.spec.replicas,
-        }
-    }
-
-    fn from_named(dataset: &'s Dataset) -> Option<Self> {
-        let is_named = dataset.sealed.as_ref().is_some_and(|sealed| sealed.named);
-        is_named.then(|| Self::from_dataset(dataset))
-    }
-
     fn from_open(state: &'s State, dataset: &'s Dataset) -> Self {
         Self {
             owner: future_owner(state, dataset.owner.as_ref(), &dataset.spec.name),
@@ -299,14 +214,6 @@ impl<'s> Charge<'s> {
             bytes: output.bytes(),
             ..empty
         })
-    }
-
-    fn stored_bytes(self) -> u64 {
-        self.bytes.saturating_mul(u64::from(self.replicas))
-    }
-
-    fn is_small_and_temporary(self) -> bool {
-        self.name.is_none() && self.bytes <= SMALL_BYTES_MAX
     }
 }
 

@@ -350,6 +350,11 @@ impl Store {
     /// Reserves space. Deletes the damaged files that were moved aside if they are in the way.
     fn reserve(&self, charge: u64, headroom: Headroom) -> Result<u64, StoreError> {
         let space = &self.inner.space;
+        // Damaged files are no reason to go beyond the budget.
+        let usage = space.usage();
+        if usage.used.saturating_add(charge) > usage.budget {
+            self.lock_aside().clear(space);
+        }
         match space.reserve(charge, headroom) {
             Err(StoreError::Full { .. }) if self.lock_aside().clear(space) => {
                 space.reserve(charge, headroom)

@@ -10,12 +10,12 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::{DatasetId, JobId, WorkerId};
 use vivat_shared::logs::job_of_log_dataset;
 
+use super::charges::OwnerSums;
 use super::dataset::Dataset;
 use super::keys;
 use crate::command::Rejection;
 use crate::level::Level;
 use crate::limits::{DATASETS_MAX, DIRECTORY_BLOCKS_MAX};
-use crate::stored::OwnerSums;
 
 /// All datasets.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

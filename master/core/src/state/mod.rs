@@ -7,6 +7,7 @@
 
 mod admission;
 mod chain;
+pub(crate) mod charges;
 pub(crate) mod clock;
 mod column;
 pub(crate) mod credit;
