@@ -8,6 +8,7 @@ use vivat_client::enrolment::MemberView;
 use vivat_client::{LeaderClient, NodeView};
 use vivat_shared::identity::Name;
 use vivat_shared::ids::WorkerId;
+use vivat_shared::settings::LEAVES_LABEL;
 use vivat_shared::shown::shown;
 use vivat_shared::view::WorkerState;
 use vivat_view::failure::{Failure, exit};
@@ -86,7 +87,16 @@ pub async fn node(app: &App, command: NodeCommand) -> Result<(), Failure> {
             let node = named(app, &client, &worker.worker).await?;
             let worker = node.worker.worker_id;
             client.drain_worker(worker, false, None).await?;
-            print(app, &fetch(&client, worker).await?, "is in service")
+            // Only the worker knows whether its time is up.
+            let what = match node.worker.labels.get(LEAVES_LABEL) {
+                Some(rule) => format!(
+                    "takes work only if it is not yet due to leave ({}); otherwise it keeps \
+                     draining",
+                    shown(rule)
+                ),
+                None => "is in service".to_owned(),
+            };
+            print(app, &fetch(&client, worker).await?, &what)
         }
         NodeCommand::Remove { worker, force } => remove(app, &client, &worker.worker, force).await,
     }

@@ -187,7 +187,8 @@ impl WaitReason {
                  submit the job with vivat://NAME"
             }
             Self::AllDraining => {
-                "`vivat node resume WORKER` puts a worker back into service; or start another one"
+                "`vivat node resume WORKER` puts a worker back into service, unless it is past its \
+                 --leave-after; or start another one"
             }
             Self::SlotsBusy => "it begins as soon as a slot is free; more workers have more slots",
             Self::WorkersExcluded => {

@@ -87,6 +87,7 @@ fn every_changing_method_leaves_one_line_whether_it_is_allowed_or_not() {
         let identity: Identity = caller.parse().unwrap();
         let member = Member::new(&cluster, caller);
         member.call("/vivat.v1.JobService/ListJobs", ());
+        member.call("/vivat.v1.DataService/AppendBlocks", ());
         for (service, methods) in AUDITS {
             for (method, audit) in *methods {
                 if !matches!(audit, Audit::Line(_)) {
@@ -103,6 +104,16 @@ fn every_changing_method_leaves_one_line_whether_it_is_allowed_or_not() {
         }
     }
     assert!(!cluster.master(0).log().contains("ListJobs"));
+
+    let request = v1::SetLimitsRequest {
+        disk: "none".to_owned(),
+        ..v1::SetLimitsRequest::default()
+    };
+    Member::new(&cluster, "client/admin/eve").call("/vivat.v1.LimitService/SetLimits", request);
+    let log = cluster.master(0).log();
+    assert_one_line(&log, &[r#"details="default=true disk=none""#]);
+    assert_one_line(&log, &[r#"method="AppendBlocks""#]);
+    assert_one_line(&log, &["/ann", r#"method="AppendBlocks" allowed=false"#]);
 }
 
 #[test]

@@ -94,6 +94,8 @@ fn detached_and_timed_out_jobs_wait_without_workers_and_show_in_the_metrics() {
         "{said}"
     );
     assert_eq!((wanted(""), wanted("gpu=1")), (Some(0), Some(1)));
+    let why = describe(&cluster.vivat(&words("job why job-1")));
+    assert!(why.contains("a worker that has gpu=1 (--needs)"), "{why}");
     cluster.run(&words("job cancel job-1"));
     let (_, metrics) = web::get(cluster.web_address_of(0), "/metrics", None);
     assert!(!metrics.contains("gpu=1"), "{metrics}");

@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use crate::faults::{assert_none_failed, await_true, begin_reduces, many_reduces};
-use crate::harness::{Cluster, DEADLINE, Extras, Shape, assert_same_as_oracle, parse};
+use crate::harness::{Cluster, DEADLINE, Extras, Shape, assert_same_as_oracle, describe, parse};
 
 /// The failpoint before a worker copies the segments of a map.
 pub const COPY_POINT: &str = "segment-copy";
@@ -197,6 +197,9 @@ fn idle_worker_with_the_last_copy_works_on_and_leaves_once_only_logs_are_left() 
     await_leaving(&mut cluster, idle);
     assert!(!orders.struck().is_empty(), "no answer was lost");
     assert_eq!(count_listed(&cluster), 0);
+    let log = cluster.master(0).log();
+    assert!(log.contains("worker leaves"), "{log}");
+    assert!(log.contains("worker has left"), "{log}");
 
     cluster.restart_worker(0);
     cluster.await_status("a worker in the old folder", |status| {
@@ -209,6 +212,13 @@ fn idle_worker_with_the_last_copy_works_on_and_leaves_once_only_logs_are_left() 
 fn worker_past_its_time_waits_for_a_new_one_although_the_leader_dies() {
     let mut cluster = start_leaving(3, "--leave-when-idle=24h");
     let late = replace_first(&mut cluster, "--leave-after=4s");
+    let pid = cluster.worker(late).id();
+    let nodes = parse(&cluster.vivat(&["node", "list", "-o", "json"]));
+    let mut nodes = nodes.as_array().expect("a list").iter();
+    let node = nodes.find(|node| node["pid"] == pid).expect("it is listed");
+    let worker = node["worker_id"].as_str().expect("ids are text");
+    let said = describe(&cluster.vivat(&["node", "resume", worker]));
+    assert!(said.contains("due to leave (4s after its start)"), "{said}");
 
     let kill = cluster.kill_leader();
     cluster.add_worker();

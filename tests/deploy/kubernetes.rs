@@ -224,6 +224,7 @@ fn images_that_are_there_are_not_asked_for_elsewhere() {
 /// A worker may hold the only copy of a block.
 #[test]
 fn autoscaler_removes_one_worker_at_a_time_and_keeps_its_volume() {
+    assert!(crate::read("docs/kubernetes.md").contains("these steps have never run"));
     let Some(rendered) = Rendered::base_with(&["autoscaling"]) else {
         return;
     };

@@ -215,6 +215,7 @@ mod tests {
             text.contains("\n  hint: `vivat node resume WORKER`"),
             "{text}"
         );
+        assert!(text.contains("past its --leave-after"), "{text}");
         assert!(ended(JobId(1), JobState::Failed).contains("`vivat job show job-1`"));
         assert_eq!(ended(JobId(1), JobState::Running), "");
     }

@@ -122,6 +122,7 @@ fn explain_next(
     let whose = job.owner.as_ref();
     let whose = whose.map_or_else(String::new, |owner| format!(" of {owner}"));
     lines.push(format!("jobs{whose} that come before it: {before}"));
+    lines.extend(needs_after_plan(job, next));
     lines.extend(running_limit(job, active));
     lines.extend(owner_limits::explain(state, job, next));
     lines.extend(higher_priorities(state, job));
@@ -134,6 +135,13 @@ fn explain_next(
         None => "a worker has room: the task is about to start".to_owned(),
     });
     lines
+}
+
+/// Says what the tasks after a plan need. The plan itself runs on a worker without that.
+fn needs_after_plan(job: &Job, next: TaskId) -> Option<String> {
+    let needs = Resources::from_step(job.spec.steps.get(usize::from(next.round.step))?);
+    (next.kind == TaskKind::Plan && !needs.is_empty())
+        .then(|| format!("after the plan, its tasks need a worker that has {needs} (--needs)"))
 }
 
 /// Says how much of its own limit a job uses.

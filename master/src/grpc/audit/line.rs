@@ -52,6 +52,7 @@ enum Outcome {
 pub(super) struct Line {
     method: &'static str,
     describe: Describe,
+    only_if_refused: bool,
     caller: Authentication,
     address: Option<IpAddr>,
     /// True if this master led when the call came.
@@ -69,7 +70,8 @@ impl Line {
         is_leading: impl FnOnce() -> bool,
     ) -> Option<Self> {
         let path = request.uri().path();
-        let (method, Audit::Line(describe)) = audit::for_path(path)? else {
+        let (method, rule) = audit::for_path(path)?;
+        let (Audit::Line(describe) | Audit::IfRefused(describe)) = rule else {
             return None;
         };
         let peer = request.extensions().get::<Peer>();
@@ -81,6 +83,7 @@ impl Line {
         Some(Self {
             method,
             describe,
+            only_if_refused: matches!(rule, Audit::IfRefused(_)),
             caller,
             address: vivat_ground::address(request.extensions()),
             was_leading: is_leading(),
@@ -122,6 +125,9 @@ impl Line {
 
 impl Drop for Line {
     fn drop(&mut self) {
+        if self.only_if_refused && !matches!(self.outcome, Outcome::Refused(_)) {
+            return;
+        }
         let (outcome, reason, response) = match &self.outcome {
             Outcome::Done(body) => ("done", None, first_message(body)),
             Outcome::Refused(reason) => ("refused", Some(reason.clone()), None),

@@ -16,13 +16,15 @@ pub type Describe = fn(Messages<'_>) -> Option<Object>;
 pub enum Audit {
     /// Each call has a line.
     Line(Describe),
+    /// Only a refused call has a line, because the others are too many.
+    IfRefused(Describe),
     /// The method changes nothing, so it has no line.
     ReadOnly,
     /// The method has no line, for this reason.
     Silent(&'static str),
 }
 
-use Audit::{Line, ReadOnly, Silent};
+use Audit::{IfRefused, Line, ReadOnly, Silent};
 
 const ROUTINE: Audit = Silent("routine traffic of workers, which no user asks for");
 const PER_BLOCK: Audit = Silent("one call for each few blocks; the dataset or job has the line");
@@ -100,7 +102,7 @@ pub const AUDITS: &[(&str, &[Method])] = &[
         &[
             ("OpenDataset", Line(objects::open_dataset)),
             ("PlaceBlocks", PER_BLOCK),
-            ("AppendBlocks", PER_BLOCK),
+            ("AppendBlocks", IfRefused(objects::append_blocks)),
             ("SealDataset", Line(objects::seal_dataset)),
             ("AbandonDataset", Line(objects::abandon_dataset)),
             ("GetDataset", ReadOnly),
@@ -140,7 +142,7 @@ pub const AUDITS: &[(&str, &[Method])] = &[
             ),
             (
                 "LeaveCluster",
-                Silent("polled; the leader logs once that the worker leaves"),
+                Silent("polled; the leader logs once that the worker has left"),
             ),
             ("AnnounceSecrets", ROUTINE),
         ],

@@ -136,6 +136,11 @@ pub(super) fn open_dataset(call: Messages<'_>) -> Option<Object> {
     Some(object)
 }
 
+pub(super) fn append_blocks(call: Messages<'_>) -> Option<Object> {
+    let request: v1::AppendBlocksRequest = call.decode_request()?;
+    Some(Object::from_id(DatasetId(request.dataset)))
+}
+
 pub(super) fn seal_dataset(call: Messages<'_>) -> Option<Object> {
     let request: v1::SealDatasetRequest = call.decode_request()?;
     let object = Object::from_id(DatasetId(request.dataset))
@@ -257,8 +262,10 @@ pub(super) fn revoke_key(call: Messages<'_>) -> Option<Object> {
 /// The default limits have no name. An empty limit stays as it was.
 pub(super) fn set_limits(call: Messages<'_>) -> Option<Object> {
     let request: v1::SetLimitsRequest = call.decode_request()?;
+    let changed = |limit: String| (!limit.is_empty()).then_some(limit);
     let object = Object::from_name(&request.owner)
-        .with("slots", request.slots)
-        .with("disk", request.disk);
+        .with_optional("default", request.owner.is_empty().then_some(true))
+        .with_optional("slots", changed(request.slots))
+        .with_optional("disk", changed(request.disk));
     Some(object)
 }
