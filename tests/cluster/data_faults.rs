@@ -338,9 +338,14 @@ fn put_without_room_says_that_disks_are_full() {
     put.env("VIVAT_CLUSTER", cluster.addresses())
         .env("VIVAT_BLOCK_RETRY_MS", "1000")
         .args(["data", "put", "words", "words.txt"]);
-    let put = put.output().expect("it starts");
-    let said = describe(&put);
-    assert_eq!(put.status.code(), Some(5), "{said}");
+    let refused = put.output().expect("it starts");
+    let said = describe(&refused);
+    assert_eq!(refused.status.code(), Some(5), "{said}");
     assert!(said.contains("no worker has room for a block"), "{said}");
     assert!(said.contains("vivat node list -o wide"), "{said}");
+    assert!(said.contains("headroom"), "{said}");
+
+    cluster.run(&["node", "drain", "worker-1"]);
+    let said = describe(&put.output().expect("it starts"));
+    assert!(said.contains("start a worker"), "{said}");
 }

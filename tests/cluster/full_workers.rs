@@ -55,6 +55,10 @@ fn full_workers_are_named_and_stop_only_what_needs_their_room() {
     let ui = Ui::start(&cluster);
     cluster.poll("a warning", || Some(ui.page("/")), names_them);
 
+    cluster.run(&["each", "few.txt", "--", "sh", "-c", "echo log >&2"]);
+    let logs = describe(&cluster.vivat(&["job", "logs", "job-1"]));
+    assert!(logs.contains("the workers were full"), "{logs}");
+
     assert_eq!(cluster.run(&GROUPS), b"n\n10000\n10000\n");
     // From another machine, both the input and the result are blocks.
     if let Some(output) = cluster.vivat_elsewhere(&["run", "word-count", "few.txt"]) {

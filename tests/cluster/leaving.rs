@@ -197,6 +197,9 @@ fn idle_worker_with_the_last_copy_works_on_and_leaves_once_only_logs_are_left() 
     await_leaving(&mut cluster, idle);
     assert!(!orders.struck().is_empty(), "no answer was lost");
     assert_eq!(count_listed(&cluster), 0);
+    let logs = cluster.run(&["job", "logs", "job-1"]);
+    let logs = String::from_utf8_lossy(&logs);
+    assert!(logs.contains("none kept: a worker left"), "{logs}");
     let log = cluster.master(0).log();
     assert!(log.contains("worker leaves"), "{log}");
     assert!(log.contains("worker has left"), "{log}");

@@ -27,6 +27,9 @@ use crate::args::job::LogsArgs;
 const ASKED_FOR_MAX: Duration = Duration::from_secs(10);
 /// Number of running attempts whose logs are read at once.
 const ASKED_AT_ONCE: usize = 64;
+/// The masters have no record of a log that was never stored.
+const WHY_NO_LOG: &str = "nothing was written to standard error, or it was not kept, for example \
+    because the workers were full (see `vivat cluster status`)";
 
 /// Prints the logs of the attempts that the flags select, in the order in which they ended.
 pub async fn logs(app: &App, client: &LeaderClient, args: LogsArgs) -> Result<(), Failure> {
@@ -45,15 +48,15 @@ pub async fn logs(app: &App, client: &LeaderClient, args: LogsArgs) -> Result<()
     if entries.is_empty() && unlogged.is_empty() {
         if args.task.is_some() || args.attempt.is_some() {
             return Err(Failure::not_found(format!(
-                "no attempt at that task of {job} runs, failed or wrote to its standard error"
+                "no attempt at that task of {job} runs, failed or has a log: {WHY_NO_LOG}"
             ))
             .hint(format!(
-                "`vivat job logs {job} -o name` lists those that did"
+                "`vivat job logs {job} -o name` lists those that have one"
             )));
         }
         if !app.print.is_json() {
             app.note(&format!(
-                "no attempt of {job} failed or wrote to its standard error"
+                "no attempt of {job} failed or has a log: {WHY_NO_LOG}"
             ));
             return Ok(());
         }
@@ -123,7 +126,18 @@ fn head(entry: &LogEntry, names: &WorkerNames) -> String {
             AttemptEnd::Killed | AttemptEnd::Lost => entry.end.word().to_owned(),
         }
     );
-    if entry.truncated {
+    if entry.truncated && entry.blocks.is_empty() {
+        let kept = if entry.tail.is_empty() {
+            "none"
+        } else {
+            "only the last lines"
+        };
+        head.push_str(&format!(
+            " ({} bytes, {kept} kept: a worker left with logs of this job, or the log could not \
+             be stored)",
+            entry.bytes
+        ));
+    } else if entry.truncated {
         head.push_str(&format!(" ({} bytes, not all of them kept)", entry.bytes));
     }
     head.push_str(" <==\n");

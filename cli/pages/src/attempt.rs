@@ -127,7 +127,7 @@ impl Running {
         let span = held.find(|span| span.attempt == attempt);
         let span = span.ok_or_else(|| {
             Failure::not_found(format!(
-                "{attempt} does not run, and wrote nothing to its standard error"
+                "{attempt} does not run, and has no log: it wrote none, or none was kept"
             ))
         })?;
         let nodes = site.nodes().await;

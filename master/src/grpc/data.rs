@@ -20,6 +20,7 @@ use vivat_proto::error::{collect, required};
 use vivat_proto::v1;
 use vivat_proto::v1::data_service_server::DataService;
 use vivat_shared::caller::Caller;
+use vivat_shared::compat::NO_WORKER_FOR_DATA;
 use vivat_shared::identity::Role;
 use vivat_shared::ids::{BlockId, DatasetId, JobId, WorkerId};
 use vivat_shared::limits::{BLOCKS_LISTED_MAX, MESSAGE_BYTES_MAX, REPLICAS_MAX};
@@ -495,7 +496,7 @@ pub(super) fn page(asked: u32, most: usize) -> usize {
 fn no_room(block_bytes: u64, has_workers: bool) -> Status {
     let problem = match has_workers {
         true => format!("no worker has room for a block of {block_bytes} bytes"),
-        false => "no worker can take data: all of them are gone or draining".to_owned(),
+        false => NO_WORKER_FOR_DATA.to_owned(),
     };
     vivat_proto::error::status(
         tonic::Code::ResourceExhausted,

@@ -20,6 +20,8 @@ const DISK_FULL: &str = "memory: a task spilled more than its worker's disk hold
 const RUN_REFUSED_PREFIX: &str = "the run was refused: ";
 /// An owner's limit travels as the cause `DiskFull`, or as the refusal `NotAllowed`.
 const DISK_LIMIT: &str = " within the disk limit of ";
+/// The refusal `NoRoom` has this text if workers are missing, rather than full.
+pub const NO_WORKER_FOR_DATA: &str = "no worker can take data: all of them are gone or draining";
 
 /// Returns the text of the cause `DiskFull` for a dataset that exceeds its owner's limit.
 #[must_use]

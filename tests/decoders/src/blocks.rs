@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use vivat_shared::dataset::{check_name, is_contained};
 use vivat_shared::ids::{AttemptId, BlockId, ClusterId, DatasetId, JobId, WorkerId};
-use vivat_store::{Created, Store};
+use vivat_store::{Created, Retention, Store};
 
 use crate::Target;
 
@@ -76,7 +76,7 @@ fn written() -> &'static (PathBuf, Vec<u8>) {
         let store = Store::open(directory.path(), u64::MAX)
             .expect("an empty directory is a store")
             .store;
-        let created = store.create(BLOCK, BLOCK_BYTES as u64);
+        let created = store.create(BLOCK, BLOCK_BYTES as u64, Retention::Temporary);
         let Ok(Created::Writer(mut writer)) = created else {
             panic!("the store is empty");
         };

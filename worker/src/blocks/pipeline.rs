@@ -152,7 +152,7 @@ impl Pipeline {
         let own = Sink::start(blocks.runtime(), |pieces| async move {
             let created = move || {
                 store
-                    .create_as(block, bytes_max, retention)
+                    .create(block, bytes_max, retention)
                     .map_err(KeepError::Store)
             };
             match in_threads(threads, created).await? {

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use vivat_shared::ids::{BlockId, DatasetId};
-use vivat_store::{Created, Store};
+use vivat_store::{Created, Retention, Store};
 
 const BLOCK_BYTES: usize = 64 << 20;
 const PIECE_BYTES: usize = 256 << 10;
@@ -88,7 +88,8 @@ fn write_plain(root: &Path, index: u64, data: &[u8]) -> Result<(), Box<dyn Error
 }
 
 fn write_block(store: &Store, id: BlockId, data: &[u8]) -> Result<(), Box<dyn Error>> {
-    let Created::Writer(mut writer) = store.create(id, data.len() as u64)? else {
+    let Created::Writer(mut writer) = store.create(id, data.len() as u64, Retention::Temporary)?
+    else {
         return Err("the block is here already".into());
     };
     for piece in data.chunks(PIECE_BYTES) {

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use vivat_shared::ids::BlockId;
+use vivat_shared::limits::SMALL_BLOCK_BYTES;
 
 /// The limit that a new block would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,6 +26,15 @@ impl Limit {
                 "; free some, or without a cluster set TMPDIR to a larger disk".to_owned()
             }
         }
+    }
+}
+
+/// Explains a large reservation, which may be more than its writer would have written.
+fn reservation_note(needed: u64) -> &'static str {
+    if needed > SMALL_BLOCK_BYTES {
+        " (reserved in advance; the data may be smaller)"
+    } else {
+        ""
     }
 }
 
@@ -124,7 +134,8 @@ pub enum StoreError {
     },
     /// There is no space. Use another worker, or give this one more.
     #[error(
-        "no room for {needed} bytes: {free} are free in {limit}{}", limit.advice(*budget))]
+        "no room for {needed} bytes{}: {free} are free in {limit}{}",
+        reservation_note(*needed), limit.advice(*budget))]
     Full {
         /// Bytes that the block would take.
         needed: u64,

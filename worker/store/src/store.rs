@@ -100,15 +100,6 @@ pub struct Store {
 }
 
 impl Store {
-    /// Starts a temporary block.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Self::create_as`].
-    pub fn create(&self, id: BlockId, bytes_max: u64) -> Result<Created, StoreError> {
-        self.create_as(id, bytes_max, Retention::Temporary)
-    }
-
     /// Starts a block of at most `bytes_max` bytes, or returns the existing one. Two senders may
     /// write the same block at the same time. The first to finish wins, and the other learns that
     /// the same bytes are stored. So a sender can start again after a broken connection, without
@@ -117,7 +108,7 @@ impl Store {
     /// # Errors
     ///
     /// Returns [`StoreError::Full`], [`StoreError::Stopped`] or an error of the operating system.
-    pub fn create_as(
+    pub fn create(
         &self,
         id: BlockId,
         bytes_max: u64,

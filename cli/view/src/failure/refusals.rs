@@ -6,7 +6,7 @@ use vivat_identity::IdentityError;
 use vivat_proto::v1::NotAllowed;
 use vivat_proto::v1::error_detail::Kind;
 use vivat_shared::cause::DISK_LIMIT_HINT;
-use vivat_shared::compat::is_disk_limit;
+use vivat_shared::compat::{NO_WORKER_FOR_DATA, is_disk_limit};
 use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::joining::JoinRefusal;
 use vivat_shared::shown::{shown, with_sources};
@@ -27,8 +27,23 @@ const JOIN_AS_CLIENT: &str = "`vivat cluster join TOKEN`, with an admin's token 
 
 /// What to do if no worker takes a block.
 const NO_ROOM: &str = "`vivat node list -o wide` shows the workers and how full their disks are. \
+    An eighth of --disk, at most 16 MiB, is headroom for small jobs, which datasets cannot use. \
     Add workers, raise their --disk, or remove datasets: `vivat data ls`, `vivat data rm NAME`. \
     Nothing of an unfinished one is kept";
+
+/// What to do if there is no worker to offer a block to.
+const NO_WORKER: &str = "start a worker with `vivat worker --dir DIR`, or resume a drained one \
+    with `vivat node resume WORKER`. `vivat node list` shows the workers";
+
+/// Returns the failure for the refusal `NoRoom`.
+fn no_room(code: &'static str, message: String) -> Failure {
+    let hint = if message.contains(NO_WORKER_FOR_DATA) {
+        NO_WORKER
+    } else {
+        NO_ROOM
+    };
+    Failure::new(code, exit::TEMPORARY, message).hint(hint)
+}
 
 impl From<IdentityError> for Failure {
     fn from(error: IdentityError) -> Self {
@@ -57,7 +72,7 @@ impl From<DataError> for Failure {
         let temporary = error.is_temporary();
         match error {
             DataError::Leader(error) if matches!(error.detail(), Some(Kind::NoRoom(_))) => {
-                Self::new("no-worker", exit::TEMPORARY, message).hint(NO_ROOM)
+                no_room("no-worker", message)
             }
             DataError::Leader(error) => error.into(),
             DataError::Unreadable { .. } if temporary => {
@@ -296,7 +311,7 @@ fn data_refusal(kind: &Kind, message: String) -> Failure {
             Failure::new("version-conflict", exit::CONFLICT, text)
                 .hint("read the value again and decide by its new version: `vivat value get NAME`")
         }
-        Kind::NoRoom(_) => Failure::new("no-room", exit::TEMPORARY, message).hint(NO_ROOM),
+        Kind::NoRoom(_) => no_room("no-room", message),
         Kind::OtherWorker(_) => Failure::new("temporary", exit::TEMPORARY, message),
         Kind::InvalidBlocks(_) | Kind::BlockGone(_) | Kind::BlockDamaged(_) => {
             Failure::failed(message)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use vivat_shared::ids::{BlockId, DatasetId};
-use vivat_store::{Created, Deletion, Opened, Scrubber, Store, StoreError};
+use vivat_store::{Created, Deletion, Opened, Retention, Scrubber, Store, StoreError};
 use vivat_testkit::dice::Dice;
 use vivat_testkit::lossy_fs::{CAPACITY_BYTES, Cut, LossyFs};
 
@@ -167,10 +167,11 @@ impl Life {
         let index = self.dice.up_to(BLOCKS - 1);
         let put = self.next_put;
         let content = content(put);
-        let mut writer = match store.create(id(index), content.len() as u64)? {
-            Created::Writer(writer) => writer,
-            Created::Already(_) => return Ok(()),
-        };
+        let mut writer =
+            match store.create(id(index), content.len() as u64, Retention::Temporary)? {
+                Created::Writer(writer) => writer,
+                Created::Already(_) => return Ok(()),
+            };
         self.next_put += 1;
         self.allow(index, Some(put));
         for piece in content.chunks(50_000) {

@@ -2,7 +2,7 @@
 
 use std::{fs, thread};
 
-use vivat_store::{Created, Deletion, StoreError};
+use vivat_store::{Created, Deletion, Retention, StoreError};
 
 use super::{content, files, get, id, indexes, open, put, writer};
 
@@ -88,7 +88,7 @@ fn block_that_is_here_is_not_taken_again() {
     let root = tempfile::tempdir().unwrap();
     let opened = open(root.path());
     let here = put(&opened.store, 1, b"content").summary;
-    match opened.store.create(id(1), 7).unwrap() {
+    match opened.store.create(id(1), 7, Retention::Temporary).unwrap() {
         Created::Already(found) => assert_eq!(found, here),
         Created::Writer(_) => panic!("it is taken again"),
     }
@@ -243,7 +243,10 @@ fn writers_readers_and_deleters_at_once_leave_exact_books() {
                     // All four write the same ids, in different orders.
                     let index = (round * (2 * number + 1)) % 16;
                     let content = content(index, 3_000 * index as usize);
-                    match store.create(id(index), content.len() as u64).unwrap() {
+                    match store
+                        .create(id(index), content.len() as u64, Retention::Temporary)
+                        .unwrap()
+                    {
                         Created::Already(_) => {}
                         Created::Writer(mut writer) => {
                             writer.write(&content).unwrap();

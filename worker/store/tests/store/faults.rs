@@ -1,6 +1,6 @@
 //! Tests disks that return errors (S13).
 
-use vivat_store::{Damage, Scrubber, Store, StoreError};
+use vivat_store::{Damage, Retention, Scrubber, Store, StoreError};
 use vivat_testkit::lossy_fs::{CAPACITY_BYTES, Fault, LossyFs, is_skipped};
 
 use super::{BUDGET, content, files, get, id, indexes, open, put, writer};
@@ -55,7 +55,10 @@ fn store_takes_nothing_after_a_failed_sync_and_serves_what_it_has() {
     assert!(matches!(error, StoreError::Io { what: "sync", .. }));
     // The disk works again, but the store does not use it.
     assert!(matches!(later.finish(None), Err(StoreError::Stopped)));
-    assert!(matches!(store.create(id(4), 1), Err(StoreError::Stopped)));
+    assert!(matches!(
+        store.create(id(4), 1, Retention::Temporary),
+        Err(StoreError::Stopped)
+    ));
     assert!(matches!(store.delete(&[id(1)]), Err(StoreError::Stopped)));
     assert_eq!(indexes(store), [1]);
     assert_eq!(get(store, 1).unwrap(), b"one");

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 use vivat_shared::ids::{BlockId, DatasetId};
-use vivat_store::{BlockWriter, Created, Finished, Opened, Store, StoreError};
+use vivat_store::{BlockWriter, Created, Finished, Opened, Retention, Store, StoreError};
 use vivat_testkit::dice::Dice;
 use vivat_testkit::files::below;
 
@@ -42,7 +42,10 @@ fn open(root: &Path) -> Opened {
 }
 
 fn writer(store: &Store, index: u64, bytes_max: u64) -> BlockWriter {
-    match store.create(id(index), bytes_max).unwrap() {
+    match store
+        .create(id(index), bytes_max, Retention::Temporary)
+        .unwrap()
+    {
         Created::Writer(writer) => writer,
         Created::Already(here) => panic!("{here:?} is here"),
     }

@@ -16,7 +16,9 @@ fn block_that_would_break_the_budget_is_refused_before_its_first_byte() {
     let store = Store::open(root.path(), 3 * UNIT).unwrap().store;
     put(&store, 1, b"one");
     let held = writer(&store, 2, 100);
-    let refused = store.create(id(3), 2 * UNIT).unwrap_err();
+    let refused = store
+        .create(id(3), 2 * UNIT, Retention::Temporary)
+        .unwrap_err();
     let StoreError::Full {
         needed,
         free,
@@ -33,7 +35,7 @@ fn block_that_would_break_the_budget_is_refused_before_its_first_byte() {
     drop(held);
     put(&store, 3, &content(3, 5_000));
     assert_eq!(store.usage().used, 3 * UNIT);
-    assert!(store.create(id(4), 0).is_err());
+    assert!(store.create(id(4), 0, Retention::Temporary).is_err());
 }
 
 #[test]
@@ -58,16 +60,18 @@ fn writers_at_once_never_exceed_the_budget_and_use_all_of_it() {
                 scope.spawn(move || {
                     let indexes = (0..10).map(|round| 10 * number + round);
                     indexes
-                        .filter(|index| match store.create(id(*index), 100) {
-                            Ok(Created::Writer(mut writer)) => {
-                                writer.write(&content(*index, 100)).unwrap();
-                                writer.finish(None).unwrap();
-                                true
-                            }
-                            Ok(Created::Already(here)) => panic!("{here:?}"),
-                            Err(StoreError::Full { .. }) => false,
-                            Err(error) => panic!("{error}"),
-                        })
+                        .filter(
+                            |index| match store.create(id(*index), 100, Retention::Temporary) {
+                                Ok(Created::Writer(mut writer)) => {
+                                    writer.write(&content(*index, 100)).unwrap();
+                                    writer.finish(None).unwrap();
+                                    true
+                                }
+                                Ok(Created::Already(here)) => panic!("{here:?}"),
+                                Err(StoreError::Full { .. }) => false,
+                                Err(error) => panic!("{error}"),
+                            },
+                        )
                         .count()
                 })
             })
@@ -85,14 +89,14 @@ fn lowered_budget_keeps_what_is_here_and_takes_nothing() {
     let store = Store::open(root.path(), 1).unwrap().store;
     assert_eq!(get(&store, 1).unwrap(), b"one");
     assert!(matches!(
-        store.create(id(2), 0),
+        store.create(id(2), 0, Retention::Temporary),
         Err(StoreError::Full { free: 0, .. })
     ));
 }
 
 /// Returns true if a block of this size could begin.
 fn takes(store: &Store, bytes: u64, retention: Retention) -> bool {
-    store.create_as(id(99), bytes, retention).is_ok()
+    store.create(id(99), bytes, retention).is_ok()
 }
 
 #[test]
@@ -104,7 +108,13 @@ fn only_small_temporary_blocks_use_the_headroom() {
         .collect();
     let room = store.room().unwrap().lasting_bytes;
     assert!(!takes(&store, room + 1, Retention::Lasting));
-    let last = store.create_as(id(13), room, Retention::Lasting).unwrap();
+    let unknown_size = store.create(id(13), 64 << 20, Retention::Lasting);
+    let said = unknown_size.unwrap_err().to_string();
+    assert!(
+        said.contains("2101248 bytes (reserved in advance"),
+        "{said}"
+    );
+    let last = store.create(id(13), room, Retention::Lasting).unwrap();
     assert_eq!(store.usage().reserved, 28 << 20);
     assert!(!takes(&store, 1, Retention::Lasting));
 
@@ -155,7 +165,7 @@ fn one_percent_of_the_disk_stays_free_whatever_the_budget() {
     let block = vec![7; 1 << 20];
     let mut count = 0;
     let limit = loop {
-        match store.create(id(count), block.len() as u64) {
+        match store.create(id(count), block.len() as u64, Retention::Temporary) {
             Ok(Created::Writer(mut writer)) => {
                 writer.write(&block).unwrap();
                 writer.finish(None).unwrap();
@@ -170,7 +180,7 @@ fn one_percent_of_the_disk_stays_free_whatever_the_budget() {
     assert_eq!(fs.counters().faults, 0, "refused by us, not by the disk");
     // Reserved space counts before it is written.
     let room = writer(&store, 100, 500_000);
-    let refused = store.create(id(101), 500_000);
+    let refused = store.create(id(101), 500_000, Retention::Temporary);
     assert!(matches!(refused, Err(StoreError::Full { .. })));
     drop(room);
     writer(&store, 101, 500_000);
@@ -215,7 +225,7 @@ fn disk_that_fills_up_while_a_block_comes_is_named_and_the_file_removed() {
     ));
     // A full disk is not a failed sync, so the store continues when there is space again.
     assert!(matches!(
-        store.create(id(2), 10),
+        store.create(id(2), 10, Retention::Temporary),
         Err(StoreError::Full { .. })
     ));
     fs.set_fault(None);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use vivat_shared::ids::{BlockId, DatasetId};
-use vivat_store::{Created, Store};
+use vivat_store::{Created, Retention, Store};
 use vivat_worker::{StartError, Worker, WorkerConfig};
 
 use super::rig::{Rig, content, eventually, flip, id, until_registered};
@@ -16,7 +16,7 @@ fn fill(rig_dir: &std::path::Path, ids: impl IntoIterator<Item = BlockId>) {
         .unwrap()
         .store;
     for id in ids {
-        let Created::Writer(mut writer) = store.create(id, 1).unwrap() else {
+        let Created::Writer(mut writer) = store.create(id, 1, Retention::Temporary).unwrap() else {
             panic!("{id} is here");
         };
         writer.write(b"x").unwrap();
