@@ -10,8 +10,7 @@ use vivat_shared::ids::{WorkerEpoch, WorkerId};
 
 pub use crate::command::{LeaveMode, LeaveRequest};
 use crate::drain::{self, Left};
-use crate::placement::output_blocks;
-use crate::query::lasting_holders;
+use crate::query::{lasting_holders, output_blocks};
 use crate::state::{Dataset, Job, Lifetime, State, Worker};
 
 /// The deadline of a drain that a worker has begun itself. It never passes. It tells this drain

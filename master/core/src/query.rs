@@ -9,7 +9,7 @@ use vivat_shared::attempt::{
     Assignment, Broadcast, CombinedFiles, CommittedPart, SegmentLocation, Work,
 };
 use vivat_shared::compat;
-use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock};
+use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock, ReplicatedBlock};
 use vivat_shared::details::{Details, DownloadHolder, DownloadSource, ScheduledRun, SideFilePin};
 use vivat_shared::features::Feature;
 use vivat_shared::identity::Name;
@@ -535,4 +535,27 @@ fn locate(round: &Round, map: u32, partition: u32) -> Option<SegmentLocation> {
         holder: there.worker,
         size: SizeCode(size),
     })
+}
+
+/// Returns the blocks of outputs that are no datasets yet: those of running jobs, and those that
+/// failed jobs keep for a retry.
+pub(crate) fn output_blocks(state: &State) -> impl Iterator<Item = &ReplicatedBlock> {
+    state
+        .directory()
+        .outputs()
+        .flat_map(move |output| blocks_of_output(state, output))
+}
+
+/// Returns the blocks of an output that is not visible yet.
+pub(crate) fn blocks_of_output(
+    state: &State,
+    output: DatasetId,
+) -> impl Iterator<Item = &ReplicatedBlock> {
+    state
+        .directory()
+        .writer(output)
+        .and_then(|job| state.job(job))
+        .and_then(|job| job.output(output))
+        .into_iter()
+        .flat_map(|output| output.parts.values().flatten())
 }

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{BlockId, WorkerId};
 
-use super::{DiskView, output_blocks};
+use super::DiskView;
 use crate::level::Level;
+use crate::query::output_blocks;
 use crate::state::{BlockRow, Dataset, State, Worker};
 
 /// For each number of holders, up to this many candidate blocks are kept per copy order. Spare

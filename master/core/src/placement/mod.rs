@@ -20,7 +20,6 @@ use crate::state::{State, Worker};
 
 pub use copies::{CopyBounds, CopyOrder, LARGE_COPY_WEIGHT, replication};
 pub use handover::{Handover, handovers};
-pub(crate) use report::output_blocks;
 pub use report::{Report, compare_report, is_listed};
 pub use shortages::{Shortages, shortages};
 

@@ -72,16 +72,8 @@ pub fn is_listed(state: &State, block: BlockId, worker: WorkerId) -> bool {
     if let Some(known) = state.directory().get(block.dataset) {
         return row(&known.blocks, block).is_some_and(|row| row.workers.contains(&worker));
     }
-    parts(state, block.dataset).any(|part| part.summary.id == block && has(part, worker))
-}
-
-/// Returns the blocks of outputs that are no datasets yet: those of running jobs, and those that
-/// failed jobs keep for a retry.
-pub(crate) fn output_blocks(state: &State) -> impl Iterator<Item = &ReplicatedBlock> {
-    state
-        .directory()
-        .outputs()
-        .flat_map(move |output| parts(state, output))
+    query::blocks_of_output(state, block.dataset)
+        .any(|part| part.summary.id == block && has(part, worker))
 }
 
 fn judge(state: &State, worker: WorkerId, block: BlockSummary, report: &mut Report) {
@@ -90,7 +82,9 @@ fn judge(state: &State, worker: WorkerId, block: BlockSummary, report: &mut Repo
     let Some(known) = directory.get(id.dataset) else {
         if state.is_gone(id.dataset) {
             report.gone.push(id);
-        } else if !parts(state, id.dataset).any(|part| part.summary == block && has(part, worker)) {
+        } else if !query::blocks_of_output(state, id.dataset)
+            .any(|part| part.summary == block && has(part, worker))
+        {
             report.unknown.push(id);
         }
         return;
@@ -157,7 +151,7 @@ fn listed(
     let of_outputs = state
         .directory()
         .outputs()
-        .flat_map(|output| parts(state, output))
+        .flat_map(|output| query::blocks_of_output(state, output))
         .filter(move |part| has(part, worker))
         .map(|part| part.summary);
     of_datasets
@@ -189,17 +183,6 @@ fn datasets(range: BlockRange) -> (Bound<DatasetId>, Bound<DatasetId>) {
         Bound::Unbounded => Bound::Unbounded,
     };
     (whole(range.0), whole(range.1))
-}
-
-/// Returns the blocks of an output that is not visible yet.
-fn parts(state: &State, output: DatasetId) -> impl Iterator<Item = &ReplicatedBlock> {
-    state
-        .directory()
-        .writer(output)
-        .and_then(|job| state.job(job))
-        .and_then(|job| job.output(output))
-        .into_iter()
-        .flat_map(|output| output.parts.values().flatten())
 }
 
 fn has(part: &ReplicatedBlock, worker: WorkerId) -> bool {
