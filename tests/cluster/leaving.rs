@@ -221,7 +221,8 @@ fn worker_past_its_time_waits_for_a_new_one_although_the_leader_dies() {
     let node = nodes.find(|node| node["pid"] == pid).expect("it is listed");
     let worker = node["worker_id"].as_str().expect("ids are text");
     let said = describe(&cluster.vivat(&["node", "resume", worker]));
-    assert!(said.contains("due to leave (4s after its start)"), "{said}");
+    let rule = "due to leave (when idle for 1d00h, or 4.0s after its start)";
+    assert!(said.contains(rule), "{said}");
 
     let kill = cluster.kill_leader();
     cluster.add_worker();

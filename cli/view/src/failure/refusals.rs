@@ -35,14 +35,13 @@ const NO_ROOM: &str = "`vivat node list -o wide` shows the workers and how full 
 const NO_WORKER: &str = "start a worker with `vivat worker --dir DIR`, or resume a drained one \
     with `vivat node resume WORKER`. `vivat node list` shows the workers";
 
-/// Returns the failure for the refusal `NoRoom`.
-fn no_room(code: &'static str, message: String) -> Failure {
-    let hint = if message.contains(NO_WORKER_FOR_DATA) {
+/// Returns what to do after the refusal `NoRoom`.
+fn no_room_hint(message: &str) -> &'static str {
+    if message.contains(NO_WORKER_FOR_DATA) {
         NO_WORKER
     } else {
         NO_ROOM
-    };
-    Failure::new(code, exit::TEMPORARY, message).hint(hint)
+    }
 }
 
 impl From<IdentityError> for Failure {
@@ -72,7 +71,8 @@ impl From<DataError> for Failure {
         let temporary = error.is_temporary();
         match error {
             DataError::Leader(error) if matches!(error.detail(), Some(Kind::NoRoom(_))) => {
-                no_room("no-worker", message)
+                let hint = no_room_hint(&message);
+                Self::new("no-worker", exit::TEMPORARY, message).hint(hint)
             }
             DataError::Leader(error) => error.into(),
             DataError::Unreadable { .. } if temporary => {
@@ -311,7 +311,9 @@ fn data_refusal(kind: &Kind, message: String) -> Failure {
             Failure::new("version-conflict", exit::CONFLICT, text)
                 .hint("read the value again and decide by its new version: `vivat value get NAME`")
         }
-        Kind::NoRoom(_) => no_room("no-room", message),
+        Kind::NoRoom(_) => {
+            Failure::new("no-room", exit::TEMPORARY, message.clone()).hint(no_room_hint(&message))
+        }
         Kind::OtherWorker(_) => Failure::new("temporary", exit::TEMPORARY, message),
         Kind::InvalidBlocks(_) | Kind::BlockGone(_) | Kind::BlockDamaged(_) => {
             Failure::failed(message)
