@@ -7,13 +7,13 @@ use crate::app::App;
 use crate::app::table::{Column, number, or_dash};
 
 const COLUMNS: &[Column<SlotDemand>] = &[
-    Column::Usual("NEEDS", |it| or_dash(Some(&it.needs))),
-    Column::Usual("SLOTS WANTED", |it| number(it.slots_wanted)),
-    Column::Usual("SLOTS LIVE", |it| number(it.slots_live)),
+    Column::Usual("NEEDS", |row| or_dash(Some(&row.needs))),
+    Column::Usual("SLOTS WANTED", |row| number(row.slots_wanted)),
+    Column::Usual("SLOTS LIVE", |row| number(row.slots_live)),
 ];
 
 /// Lists the demand for each kind of needs.
 pub async fn list(app: &App) -> Result<(), Failure> {
     let rows = demand::list(&app.client()?).await?;
-    app.list(&rows, |it| it, COLUMNS, "no slots are wanted")
+    app.list(&rows, |row| row, COLUMNS, "no slots are wanted")
 }

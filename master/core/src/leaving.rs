@@ -31,11 +31,11 @@ pub struct Holdings {
 pub enum LeaveStep {
     /// The worker begins to drain.
     Drain,
-    /// It takes work again.
+    /// The worker takes work again.
     Resume,
-    /// It takes over the data of other workers whose time is up, but no work.
+    /// The worker takes over the data of other workers whose time is up, but no work.
     Collect,
-    /// It leaves the list.
+    /// The worker leaves the list.
     Remove,
     /// Nothing.
     Wait,

@@ -6,11 +6,11 @@ use vivat_shared::ids::WorkerEpoch;
 /// What a worker wants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaveMode {
-    /// It has no work. It drains only while another worker could take over its data.
+    /// The worker has no work. It drains only while another worker could take over its data.
     Idle,
-    /// Its time is up, or it was told to stop. It takes no more work in any case.
+    /// The worker's time is up, or it was told to stop. It takes no more work in any case.
     Final,
-    /// It was idle, but gives up for now and takes work again.
+    /// The worker was idle, but gives up for now and takes work again.
     Stay,
 }
 
@@ -21,9 +21,9 @@ pub struct LeaveRequest {
     pub worker: WorkerEpoch,
     /// What it wants.
     pub mode: LeaveMode,
-    /// It has waited long enough for others to take its dispensable blocks.
+    /// The worker has waited long enough for others to take its dispensable blocks.
     pub may_drop: bool,
-    /// It has or awaits blocks of an open dataset. The directory may not list them yet.
+    /// The worker has or awaits blocks of an open dataset. The directory may not list them yet.
     pub receives_upload: bool,
     /// The other holders of one of its blocks have not shown yet that they are alive.
     pub awaits_holders: bool,

@@ -159,7 +159,10 @@ pub(crate) fn owner_slots_held(state: &State, job: &Job) -> u64 {
 
 /// Returns how many granted reduces have a slot that a task of this kind could use while they wait.
 fn lendable_reduces(job: &Job, kind: TaskKind) -> u32 {
-    let Some(active) = job.active().filter(|_| kind == TaskKind::Map) else {
+    if kind != TaskKind::Map {
+        return 0;
+    }
+    let Some(active) = job.active() else {
         return 0;
     };
     let round = active.round();
