@@ -10,15 +10,24 @@ use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig, FileScanConfigBuilder};
 use datafusion::datasource::source::DataSourceExec;
+use datafusion::execution::TaskContext;
 use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, PhysicalExpr};
+use futures_util::{TryStreamExt, stream};
 use vivat_engine::{
     FileSplit, INSPECTED_BYTES, InputOpener, LocalFiles, OVERSHOOT_BYTES, WholeFile,
 };
 use vivat_shared::reading::TableFormat;
 
+use super::parquet::Probe;
 use super::{Notes, PlannedTable, Settings, delta, whole};
 use crate::delta::read::{Deletions, Mapping};
+use crate::leaf::Leaf;
+
+/// A task that scans fewer rows would gain less by a [`Probe`] than it costs. The tables of tests
+/// are small, and their answers must cover probes, too.
+const PROBING_ROWS_MIN: usize = if cfg!(test) { 1 } else { 300_000 };
 
 /// A split in a plan.
 #[derive(Debug)]
@@ -185,6 +194,45 @@ impl<'p> Scan<'p> {
             .all(|column| of_paths.contains(&column))
     }
 
+    /// Like [`Self::for_task`], but a large scan of Parquet first tries its conditions on some rows.
+    pub(crate) fn probed_for_task(
+        self,
+        partitions: Range<usize>,
+        access: &Access,
+        is_counted: bool,
+    ) -> Arc<dyn ExecutionPlan> {
+        let Some(probe) = self.probe(partitions.len()) else {
+            return self.for_task(partitions, access, is_counted);
+        };
+        let (plain, access) = (self.0.clone(), access.clone());
+        let planned: Arc<dyn ExecutionPlan> = DataSourceExec::from_data_source(plain.clone());
+        let schema = planned.schema();
+        let open = move |task: Arc<TaskContext>| async move {
+            let filtered = run_probe(&probe, partitions.start, &access, task.clone()).await;
+            Scan(&filtered.unwrap_or(plain))
+                .for_task(partitions, &access, is_counted)
+                .execute(0, task)
+        };
+        Leaf::named(planned.name(), &planned, 1, move |_, task| {
+            let batches = stream::once(open.clone()(task)).try_flatten();
+            Ok(Box::pin(RecordBatchStreamAdapter::new(
+                schema.clone(),
+                batches,
+            )))
+        })
+    }
+
+    /// Returns `None` unless a task with so many of the partitions should probe.
+    fn probe(self, partitions: usize) -> Option<Probe> {
+        let rows = *self.0.statistics().num_rows.get_value()?;
+        let own_rows = rows / self.0.file_groups.len().max(1) * partitions;
+        if own_rows < PROBING_ROWS_MIN || self.table()?.files().any(|file| file.origin.is_remote())
+        {
+            return None;
+        }
+        Probe::new(self.0)
+    }
+
     /// Returns a scan with one partition that reads these of the plan's.
     pub(crate) fn for_task(
         self,
@@ -254,4 +302,22 @@ impl<'p> Scan<'p> {
             .with_file_groups(vec![FileGroup::new(entries.collect())]);
         DataSourceExec::from_data_source(scan.build())
     }
+}
+
+/// Returns the scan with a filter of rows, if one pays. It leaves all errors to the scan itself.
+async fn run_probe(
+    probe: &Probe,
+    partition: usize,
+    access: &Access,
+    task: Arc<TaskContext>,
+) -> Option<FileScanConfig> {
+    let unnoted = Access {
+        opener: access.opener.clone(),
+        notes: Arc::default(),
+    };
+    let mut batches = Scan(&probe.first_rows(partition)?)
+        .for_task(0..1, &unnoted, false)
+        .execute(0, task)
+        .ok()?;
+    probe.filtered(&batches.try_next().await.ok()??)
 }

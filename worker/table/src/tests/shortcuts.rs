@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use vivat_shared::attempt::counters::SHUFFLE_BYTES;
+use vivat_shared::attempt::counters::{REDUCE_INPUT_RECORDS, SHUFFLE_BYTES};
 
 use super::ONE_TASK;
 use super::witness::Witnessed;
@@ -108,6 +108,24 @@ fn rows_without_a_partner_are_not_shuffled() {
         filtered.0 * 10 < unfiltered.0,
         "{filtered:?} {unfiltered:?}"
     );
+}
+
+#[test]
+fn scan_decodes_only_the_few_rows_that_pass_and_still_skips_row_groups() {
+    let Some(mut both) = tables() else {
+        return;
+    };
+    let mut rows_read = |condition: &str| {
+        let query = format!("select count(*), max(s), max(d), min(k) from big where {condition}");
+        both.agrees(SPLIT_BYTES, &query);
+        both.files.ran.borrow().counters[REDUCE_INPUT_RECORDS]
+    };
+    assert!(rows_read("v < 500") >= 20_000);
+    let rare = rows_read("v < 9");
+    assert!(rare < 250, "{rare}");
+    // No row is tested for `id`, but its statistics exclude the last row group.
+    assert!(rows_read("v < 9 and id < 18432") < rare);
+    assert!(rows_read("f > 100") < 250);
 }
 
 #[test]

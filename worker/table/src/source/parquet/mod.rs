@@ -7,6 +7,8 @@ mod counted;
 mod filters;
 mod footer;
 mod int96;
+mod probe;
+mod roles;
 mod rows;
 mod statistics;
 
@@ -40,6 +42,7 @@ use self::ahead::LaterGroups;
 pub(super) use self::ahead::{first_read, tail};
 pub(super) use self::filters::with_hints;
 pub(super) use self::int96::FarTimes;
+pub(super) use self::probe::Probe;
 pub(super) use self::rows::open;
 pub(super) use self::statistics::MergedStatistics;
 
