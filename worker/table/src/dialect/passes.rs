@@ -36,10 +36,10 @@ use futures_util::FutureExt;
 
 use super::growth::{fences, filters, formulas, pins, repeats};
 use super::rules::{
-    correlated_in, day_shifts, distinct_keys, durations, extremes, grouping_sets, guards,
+    correlated_in, day_shifts, decimals, distinct_keys, durations, extremes, grouping_sets, guards,
     inherited_order, integers, join_keys, joins, lateral, logarithms, lookups, lost_orders,
-    mixed_orders, moving_frames, multisets, nan, nested_order, operands, random_keys, result_names,
-    running, sort_columns, times, zeros,
+    mixed_orders, moving_frames, multisets, nan, nested_order, operands, ordered_lists,
+    random_keys, result_names, running, shifted_sums, sort_columns, times, zeros,
 };
 use super::syntax::names::Spellings;
 use super::syntax::rewrite::volatile::VolatileTables;
@@ -307,6 +307,12 @@ pub(crate) async fn physical_plan(
     // Makes `b.day <= a.day + 30` cheap for each pair. It follows the rules that estimate such a
     // condition. `test_ranges.py`
     let optimized = day_shifts::replace_in_joins(optimized)?;
+
+    // The next three passes only save time for each row. They follow all rules that estimate or
+    // simplify expressions, which do not know their calls. `aggregates.rs`
+    let optimized = shifted_sums::sum_once(optimized)?;
+    let optimized = ordered_lists::replace_calls(optimized)?;
+    let optimized = decimals::replace_operators(optimized)?;
 
     // Computes the keys of a join below it, so that all workers make the same plan. It follows the
     // optimizer, which finds those keys. `corrections.slt`

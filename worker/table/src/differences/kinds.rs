@@ -39,7 +39,7 @@ pub(crate) enum Difference {
 
 impl Difference {
     /// Notes that this thread has met it. The test runs only until then.
-    pub(super) fn note_if(self, is_met: impl FnOnce() -> bool) {
+    pub(crate) fn note_if(self, is_met: impl FnOnce() -> bool) {
         if !self.is_noted() && is_met() {
             NOTED.with_borrow_mut(|noted| noted.insert(self));
         }

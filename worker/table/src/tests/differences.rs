@@ -35,6 +35,7 @@ power: n ^ 2 from t
 `desc`: rank() over (partition by k order by gap desc) from t
 `desc`: first(n order by gap desc) from t group by k
 `desc`: list(n order by gap desc) from t
+`desc`: list(n order by gap desc) from t group by k
 `desc`: string_agg(word order by gap desc) from t
 `desc`: string_agg(word order by n), string_agg(word order by gap desc) from t
 list_sort: list_sort([n, gap]) from t

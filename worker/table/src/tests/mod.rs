@@ -1,5 +1,6 @@
 //! Runs queries over files in a temporary directory, stage by stage as a cluster would.
 
+mod aggregates;
 mod differences;
 mod guesses;
 mod kept;

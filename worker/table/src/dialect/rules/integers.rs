@@ -2,25 +2,22 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, Datum};
-use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::arrow::error::ArrowError;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, Result, internal_err};
+use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{
-    Aggregate, BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, Projection,
+    Aggregate, BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Projection,
     ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, Window, cast,
 };
 use datafusion::optimizer::AnalyzerRule;
-use datafusion::physical_expr_common::datum::apply;
 
+use crate::functions::arithmetic::Arithmetic;
 use crate::trees::RewritePlan;
 
 /// Holds the sum of more 64-bit integers than anybody has.
-const WIDE: DataType = DataType::Decimal128(28, 0);
+pub(super) const WIDE: DataType = DataType::Decimal128(28, 0);
 
 /// Replaces `+`, `-` and `*` of integers. It runs before types are coerced.
 #[derive(Debug)]
@@ -40,15 +37,16 @@ impl FunctionRewrite for CheckedArithmetic {
         let Expr::BinaryExpr(BinaryExpr { left, op, right }) = &sum else {
             return Ok(Transformed::no(sum));
         };
-        let is_checked = matches!(op, Operator::Plus | Operator::Minus | Operator::Multiply);
+        let Some(operator) = Arithmetic::from_operator(*op) else {
+            return Ok(Transformed::no(sum));
+        };
         let integer = |operand: &Expr| operand.get_type(schema).ok().filter(DataType::is_integer);
-        let result = is_checked.then(|| integer(left).and(integer(right)).and(integer(&sum)));
-        let Some(result) = result.flatten() else {
+        let Some(result) = integer(left).and(integer(right)).and(integer(&sum)) else {
             return Ok(Transformed::no(sum));
         };
         let operands = [left, right].map(|operand| cast(Expr::clone(operand), result.clone()));
         let checked = ScalarUDF::from(Checked {
-            operator: *op,
+            operator,
             signature: Signature::exact(vec![result; 2], Volatility::Immutable),
         });
         Ok(Transformed::yes(checked.call(operands.into())))
@@ -57,16 +55,16 @@ impl FunctionRewrite for CheckedArithmetic {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Checked {
-    operator: Operator,
+    operator: Arithmetic,
     signature: Signature,
 }
 
 impl ScalarUDFImpl for Checked {
     fn name(&self) -> &str {
         match self.operator {
-            Operator::Plus => "plus",
-            Operator::Minus => "minus",
-            _ => "times",
+            Arithmetic::Plus => "plus",
+            Arithmetic::Minus => "minus",
+            Arithmetic::Times => "times",
         }
     }
 
@@ -79,16 +77,7 @@ impl ScalarUDFImpl for Checked {
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let kernel: fn(&dyn Datum, &dyn Datum) -> Result<ArrayRef, ArrowError> = match self.operator
-        {
-            Operator::Plus => numeric::add,
-            Operator::Minus => numeric::sub,
-            _ => numeric::mul,
-        };
-        match &call.args[..] {
-            [left, right] => apply(left, right, kernel),
-            _ => internal_err!("{} takes two operands", self.name()),
-        }
+        self.operator.invoke(&call)
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod correlated_in;
 pub(crate) mod day_shifts;
+pub(crate) mod decimals;
 pub(crate) mod distinct_keys;
 pub(crate) mod durations;
 pub(crate) mod extremes;
@@ -21,9 +22,11 @@ pub(crate) mod multisets;
 pub(crate) mod nan;
 pub(crate) mod nested_order;
 pub(crate) mod operands;
+pub(crate) mod ordered_lists;
 pub(crate) mod random_keys;
 pub(crate) mod result_names;
 pub(crate) mod running;
+pub(crate) mod shifted_sums;
 pub(crate) mod sort_columns;
 pub(crate) mod times;
 pub(crate) mod zeros;

@@ -14,6 +14,7 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::joins::utils::build_join_schema;
 use datafusion::physical_plan::projection::ProjectionExec;
 
+use crate::dialect::rules::decimals::is_decimal_operator;
 use crate::stages::Plan;
 use crate::trees::RewriteTree;
 
@@ -134,7 +135,8 @@ pub(super) fn may_fail(plan: &Plan) -> bool {
             let is_of_number = matches!(from, Some(Ok(from)) if from.is_numeric());
             !(cast.cast_type().is_string() || is_of_number && is_wide)
         } else {
-            expr.is::<ScalarFunctionExpr>()
+            expr.downcast_ref::<ScalarFunctionExpr>()
+                .is_some_and(|call| !is_decimal_operator(call.fun()))
         })
     };
     let ended = plan.apply_expressions(&mut |expr| {

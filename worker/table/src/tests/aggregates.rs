@@ -1,0 +1,92 @@
+//! Our faster ways to compute decimals, sums and ordered lists keep answers, types and errors.
+
+use super::witness::Witnessed;
+use super::{Files, ONE_TASK};
+
+const SPLIT_BYTES: u64 = 16 << 10;
+
+/// Only the last batch has a `price` beyond 64 bits. Group 0 of `g` has only nulls in `n`.
+const TABLES: &str = "
+    create table t as select range id, range % 701 g,
+        if(range % 701 = 0 or range % 9 = 0, null, range * 31 % 1009 - 500) n,
+        case range % 11 when 0 then null when 1 then ''
+            else 'a start that is longer than a prefix, é' || range % 97 end s,
+        if(range = 8999, 98765432109876543210, range - 70)::decimal(24, 2) price,
+        (nullif(range % 13, 5) / 100)::decimal(4, 3) rate
+        from range(9000);
+    copy t to 't.parquet' (row_group_size 2048)";
+
+fn tables() -> Option<Witnessed> {
+    Witnessed::new(TABLES, "create view t as from 't.parquet';")
+}
+
+#[test]
+fn decimals_are_exact_within_and_beyond_64_bits() {
+    let Some(mut both) = tables() else {
+        return;
+    };
+    let query = "select '=' || sum(price * (1 - rate))::text, '=' || (max(rate - price) + 1)::text
+        from t group by g order by g";
+    let plan = both.plan(SPLIT_BYTES, query);
+    assert!(plan.contains("decimal_times"), "{plan}");
+    both.agrees(SPLIT_BYTES, query);
+}
+
+#[test]
+fn sums_of_a_column_plus_constants_share_one_sum() {
+    let Some(mut both) = tables() else {
+        return;
+    };
+    let sums = "select sum(n + 1), count(*), sum(2 + n), sum(n - 3), sum(4 - n), sum(id + 1),
+        sum(distinct n + 5), sum(n + 6) filter (where id > 9) from t";
+    for rest in ["", "where id % 2 = 2", "group by rollup (g) order by g"] {
+        let query = format!("{sums} {rest}");
+        let plan = both.plan(SPLIT_BYTES, &query);
+        assert_eq!(plan.matches("shifted_sum(").count(), 3, "{plan}");
+        both.agrees(SPLIT_BYTES, &query);
+    }
+}
+
+#[test]
+fn shared_sum_fails_if_one_row_overflows() {
+    let files = Files::new(&[("t.csv", "a\n9223372036854775800\n-9223372036854775800\n")]);
+    let sums = "select sum(a + 1) x, sum(a + 7) y";
+    files.gives(
+        &format!("{sums}, sum(a - 8) z from 't.csv'"),
+        "x,y,z|2,14,-16",
+    );
+    for addend in ["a + 8", "a - 9"] {
+        files.refuses(&format!("{sums}, sum({addend}) from 't.csv'"), "Overflow");
+    }
+}
+
+#[test]
+fn ordered_lists_of_groups_need_no_sort_of_their_input() {
+    let Some(mut both) = tables() else {
+        return;
+    };
+    let calls = "select string_agg(s, ', ' order by n desc nulls last, id),
+        string_agg(n::text, '' order by s, id desc) filter (where n > 300),
+        list_extract(list(s order by id desc), 2),
+        list_extract(list(n order by s nulls first, id), 3),
+        list_extract(list(rate order by price), 1),
+        array_length(list(s order by id) filter (where n > 400))
+        from t";
+    let plan = both.plan(SPLIT_BYTES, &format!("{calls} group by g"));
+    assert!(!plan.contains("SortExec"), "{plan}");
+    both.agrees(ONE_TASK, &format!("{calls} group by g order by g"));
+    both.agrees(
+        SPLIT_BYTES,
+        &format!("{calls} group by rollup (g) order by g"),
+    );
+}
+
+#[test]
+fn ordered_lists_keep_their_items_when_nearly_each_row_is_a_group() {
+    // DataFusion gives up the first grouping of so many keys, and makes a state of each row.
+    Files::new(&[]).gives(
+        "select count(*) n, sum(l[1]) s from (select list(i order by i desc) l
+         from (from range(120000) union all from range(120000, 120010)) r(i) group by i % 119000)",
+        "n,s|119000,7200630500",
+    );
+}
