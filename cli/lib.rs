@@ -183,8 +183,17 @@ enum Parsed {
 }
 
 fn parse(arguments: &[OsString]) -> Result<Invocation, Parsed> {
+    let config_place = config::locate(arguments)
+        .filter(|(path, must_exist)| *must_exist || path.try_exists().unwrap_or(true));
+    if config_place.is_none()
+        && let Some(narrow) = args::narrow::grammar(arguments).map(config::environment::name_all)
+        && let Ok(invocation) = parse_with(narrow, arguments, &ConfigFile::default())
+    {
+        return Ok(invocation);
+    }
+
     let grammar = grammar();
-    let config = match config::locate(arguments) {
+    let config = match config_place {
         Some((path, must_exist)) => {
             config::load(&path, must_exist, &grammar).map_err(Parsed::Failed)?
         }

@@ -15,6 +15,7 @@ pub mod help;
 pub mod job;
 pub mod limit;
 pub mod mrjob;
+pub mod narrow;
 pub mod placeholders;
 pub mod process;
 pub mod reading;
