@@ -153,11 +153,6 @@ fn run_command() -> ExitCode {
             if matches!(invocation.cli.command, args::Command::Worker(_)) {
                 process::allocator::restart_with_short_purge_delay(&arguments);
             }
-            // Queries fill large hash tables with new memory, and this process may run them.
-            process::system::allow_huge_pages(matches!(
-                invocation.cli.command,
-                args::Command::Sql(_)
-            ));
             run(invocation)
         }
         Err(Parsed::Text(code)) => code,
@@ -253,6 +248,10 @@ fn run(invocation: Invocation) -> ExitCode {
             .enable_all()
             .build()
             .map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
+        if matches!(cli.command, args::Command::Sql(_)) && app.cluster.is_none() {
+            let switch = process::system::allow_huge_pages;
+            runtime.spawn(process::huge_pages::allow_after_start(switch));
+        }
         let script_watch = runtime.spawn(process::parent::end_with_script(app.cluster.is_none()));
         let result = runtime.block_on(async {
             let result = match commands::dispatch(&app, cli.command, &given).await {

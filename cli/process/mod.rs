@@ -4,6 +4,7 @@ pub mod account;
 pub mod allocator;
 pub mod control_socket;
 pub mod descriptors;
+pub mod huge_pages;
 pub mod logging;
 pub mod parent;
 pub mod signals;
