@@ -105,9 +105,12 @@ def embed_plain() -> None:
 
 
 def with_ray(folder: str, function: Any, **options: Any) -> None:
+    # Without clusters, Ray binds to loopback, also on Linux. Otherwise it replaces even an explicit
+    # 127.0.0.1 with the machine's address. It reads this when it is imported.
+    os.environ.update(RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER="0", RAY_USAGE_STATS_ENABLED="0")
     import ray
 
-    ray.init(num_cpus=SLOTS, include_dashboard=False, _node_ip_address="127.0.0.1")
+    ray.init("local", num_cpus=SLOTS, include_dashboard=False)
     table = ray.data.read_parquet(
         os.path.abspath(folder), override_num_blocks=len(os.listdir(folder))
     )
