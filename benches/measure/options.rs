@@ -32,7 +32,7 @@ pub struct Options {
     pub old: Option<PathBuf>,
     /// The binary that is compared with it, if it is not the one of this build.
     pub new: Option<PathBuf>,
-    /// A folder with a Parquet file for each table.
+    /// A folder with a file for each table.
     pub tables: Option<PathBuf>,
     /// A folder with a file for each query.
     pub queries: Option<PathBuf>,

@@ -4,7 +4,8 @@ plans.py duckdb TABLES QUERIES        each query beside DuckDB
 plans.py old TABLES QUERIES BINARY    each query beside another release
 plans.py orders TABLES QUERIES        each query with its lists of tables in three other orders
 
-QUERIES is a folder. The sides of a query run in turn, and must give the same rows.
+QUERIES is a folder. The sides of a query run in turn, and must give the same rows. Unlike
+`measure sql`, this never runs DataFusion, which lacks the rules that `benches/plans` needs.
 """
 
 import os
@@ -22,6 +23,7 @@ from statistics import geometric_mean, median
 
 import goals
 import queries as peers
+from answers import has_same_rows
 
 BINARY = os.environ.get("VIVAT_BINARY", "vivat")
 IS_TINY = os.environ.get("VIVAT_BENCH_TINY") == "1"
@@ -68,7 +70,7 @@ class Report:
                     side(Path(folder, f"{run}-{number}.parquet"))
                     runs[number].append(cpu_seconds() - began)
             first, *others = sorted(Path(folder).glob("0-*.parquet"))
-            if not all(peers.has_same_rows(peers.read(first), other) for other in others):
+            if not all(has_same_rows(first, other) for other in others):
                 self.differing.append(name)
         medians = [median(seconds) for seconds in runs]
         print(f"{name:<24}", *(f"{seconds:6.2f} s" for seconds in medians), flush=True)
@@ -86,7 +88,7 @@ class Report:
 
 
 def duckdb(tables: str, queries: str) -> None:
-    engine = peers.duckdb(sorted(Path(tables).iterdir()))
+    engine = peers.duckdb(peers.list_tables(tables))
     report = Report()
     for name, query in read_queries(queries):
         sides: list[Side] = [partial(vivat, BINARY, tables, query), partial(engine, query)]

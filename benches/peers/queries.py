@@ -1,35 +1,34 @@
-"""The peers of `measure sql`, and the comparison of answers.
+"""The queries and the peers of `measure sql`.
 
 queries.py tpch CRATE QUERIES                 writes queries and official answers from `tpchgen`
 queries.py tpcds SOURCE QUERIES               writes the queries in a dialect that all take
+queries.py h2o FILE QUERIES                   the same for H2O's groups or joins
+queries.py click FILE QUERIES                 the same for ClickBench, from its form for DataFusion
 queries.py json TABLES                        adds the orders of TPC-H as JSON lines, `orders_json`
 queries.py files SCALE TABLES                 writes TPC-H with a folder of files for each table
-queries.py run PEER TABLES QUERIES ANSWERS    prints the seconds of each query
-queries.py compare ANSWERS OTHERS             prints the queries whose rows differ
+queries.py run PEER TABLES QUERIES ANSWERS    prints the wall and processor seconds of each query
+queries.py compare TABLES QUERIES EXPECTED ANSWERS
+                                              prints the queries whose rows differ
 queries.py official QUERIES ANSWERS           the same for the official answers at scale 1
 """
 
-import math
+import os
 import re
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable
-from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
-import pyarrow
 import pyarrow.parquet
+from answers import has_official_rows, has_same_rows, is_choice_among_ties
 from peer import THREADS
 
-# It returns the answer to a query, or writes it to the path.
-Engine = Callable[[str, Path], Any]
-Row = tuple[Any, ...]
-# A quotient of decimals has four more places than its dividend, and a float has all.
-TOLERANCE = {"rel_tol": 1e-9, "abs_tol": 1e-4}
-# The official answers have two places, and that of query 17 differs from the exact one by 0.03.
-OFFICIAL_TOLERANCE = {"rel_tol": 1e-7, "abs_tol": 0.01}
+# It writes the answer to a query to the path.
+Engine = Callable[[str, Path], None]
+# The level of Vivat's Parquet files. The peers' defaults take more time, or less.
+ZSTD_LEVEL = 1
 # The values for which TPC-H publishes its answers, and the number of rows that it asks for.
 PARAMETERS = [
     "90",
@@ -59,8 +58,8 @@ PARAMETERS = [
 FILES = {"lineitem": 256, "orders": 128, "partsupp": 16, "part": 16, "customer": 16}
 SMALL_TABLES = ["supplier", "nation", "region"]
 WIDE_SLOTS = 256
-SUFFIXES = (".parquet", ".jsonl")
-# The seconds of the queries that an engine has measured itself.
+SUFFIXES = (".parquet", ".jsonl", ".csv")
+# The processor seconds of the queries that an engine has measured itself.
 MEASURED: dict[str, float] = {}
 LIMITS = {2: 100, 3: 10, 10: 20, 18: 100, 21: 100}
 
@@ -86,6 +85,20 @@ def tpcds(source: str, queries: str) -> None:
         # DuckDB reserves the word `at`, which one query has as a name.
         text = path.read_text().replace(") at,", ') "at",')
         write_queries(int(path.stem[1:]), text, queries)
+
+
+def h2o(source: str, queries: str) -> None:
+    for number, text in enumerate(statements(Path(source).read_text()), 1):
+        write_queries(number, text, queries)
+
+
+def click(source: str, queries: str) -> None:
+    # Our table has real timestamps, and DuckDB's `octet_length` takes no text.
+    text = re.sub(r"to_timestamp_seconds\((.*?)\)", r"\1", Path(source).read_text())
+    text = text.replace("octet_length", "bit_length")
+    # ClickBench counts from 0.
+    for number, statement in enumerate(statements(text)):
+        write_queries(number, statement, queries)
 
 
 def tpch(crate: str, queries: str) -> None:
@@ -125,14 +138,21 @@ def datafusion(tables: list[Path]) -> Engine:
     config = SessionConfig().with_target_partitions(THREADS)
     session = SessionContext(config.set("datafusion.sql_parser.parse_float_as_decimal", "true"))
     for table in tables:
-        if table.suffix != ".jsonl":
-            session.register_parquet(table.stem, str(table))
-        else:
+        if table.suffix == ".jsonl":
             session.register_json(table.stem, str(table), file_extension=table.suffix)
-    return lambda query, _: session.sql(query).to_arrow_table()
+        elif table.suffix == ".csv":
+            session.register_csv(table.stem, str(table))
+        else:
+            session.register_parquet(table.stem, str(table))
+
+    def answer(query: str, path: Path) -> None:
+        session.sql(query).write_parquet(path, "zstd", ZSTD_LEVEL)
+        sync(path)
+
+    return answer
 
 
-def duckdb(tables: list[Path]) -> Engine:
+def duckdb_session(tables: list[Path]) -> Any:
     from duckdb import connect
 
     session = connect(config={"threads": THREADS})
@@ -140,7 +160,23 @@ def duckdb(tables: list[Path]) -> Engine:
         pattern = table / "*.parquet" if table.is_dir() else table
         session.sql(f"from '{pattern}'").create_view(table.stem)
     session.sql("set enable_progress_bar = false")
-    return lambda query, path: session.sql(query).write_parquet(str(path))
+    return session
+
+
+def duckdb(tables: list[Path]) -> Engine:
+    session = duckdb_session(tables)
+
+    def answer(query: str, path: Path) -> None:
+        options = f"compression zstd, compression_level {ZSTD_LEVEL}"
+        session.sql(f"copy ({query.rstrip().rstrip(';')}\n) to '{path}' ({options})")
+        sync(path)
+
+    return answer
+
+
+def sync(path: Path) -> None:
+    with path.open("rb") as file:
+        os.fsync(file.fileno())
 
 
 def pyspark(tables: list[Path]) -> Engine:
@@ -148,9 +184,18 @@ def pyspark(tables: list[Path]) -> Engine:
 
     session = spark_session()
     for table in tables:
-        read = session.read.json if table.suffix == ".jsonl" else session.read.parquet
-        read(str(table)).createOrReplaceTempView(table.stem)
-    return lambda query, _: session.sql(query).toArrow()
+        kind = {".jsonl": "json", ".csv": "csv"}.get(table.suffix, "parquet")
+        rows = session.read.load(str(table), kind, header=True, inferSchema=True)
+        rows.createOrReplaceTempView(table.stem)
+
+    def answer(query: str, path: Path) -> None:
+        began = cpu_seconds()
+        # Spark's own writer refuses columns of the same name.
+        rows = session.sql(query).toArrow()
+        pyarrow.parquet.write_table(rows, path, compression="zstd", compression_level=ZSTD_LEVEL)
+        MEASURED[path.stem] = cpu_seconds() - began
+
+    return answer
 
 
 def pyspark_wide(tables: list[Path]) -> Engine:
@@ -188,103 +233,56 @@ def cpu_seconds() -> float:
     return float(sum(sum(child.cpu_times()[:2]) for child in psutil.Process().children(True)))
 
 
+def list_tables(folder: str) -> list[Path]:
+    return [it for it in sorted(Path(folder).iterdir()) if it.is_dir() or it.suffix in SUFFIXES]
+
+
 def run(peer: str, tables: str, queries: str, answers: str) -> None:
     starts = [datafusion, duckdb, pyspark, pyspark_wide]
     start = {start.__name__.replace("_", "-"): start for start in starts}[peer]
-    found = sorted(Path(tables).iterdir())
-    engine = start([path for path in found if path.is_dir() or path.suffix in SUFFIXES])
+    engine = start(list_tables(tables))
     Path(answers).mkdir(parents=True, exist_ok=True)
     for path in sorted(Path(queries).glob("*.sql")):
-        written, began = Path(answers, f"{path.stem}.parquet"), time.perf_counter()
+        written = Path(answers, f"{path.stem}.parquet")
+        began, used = time.perf_counter(), time.process_time()
         try:
-            answer = engine(path.read_text(), written)
+            engine(path.read_text(), written)
         except Exception as error:
             print(f"{peer} refuses {path.name}: {error}"[:200], file=sys.stderr)
+            print(f"refused {path.stem}")
+            if written.is_file():
+                written.unlink()
             continue
-        print(f"seconds {path.stem} {MEASURED.get(path.stem, time.perf_counter() - began):.6f}")
-        if answer is not None:
-            pyarrow.parquet.write_table(numbered(answer), written)
+        wall, processor = time.perf_counter() - began, time.process_time() - used
+        print(f"wall {path.stem} {wall:.6f}")
+        print(f"processor {path.stem} {MEASURED.get(path.stem, processor):.6f}")
 
 
-def numbered(table: Any) -> Any:
-    return table.rename_columns([str(number) for number in range(table.num_columns)])
-
-
-def read(path: Path) -> Any:
-    parts = sorted(path.glob("*.parquet")) if path.is_dir() else [path]
-    tables = [numbered(pyarrow.parquet.ParquetFile(part).read()) for part in parts]
-    return pyarrow.concat_tables(tables)
-
-
-def is_identical(ours: Any, theirs: Any) -> bool:
-    """Compares large answers fast, if their values are exact."""
-    try:
-        keys = [(name, "ascending") for name in ours.column_names]
-        return bool(ours.sort_by(keys).equals(theirs.cast(ours.schema).sort_by(keys)))
-    except (pyarrow.ArrowException, ValueError):
-        return False
-
-
-def is_inexact(value: Any) -> bool:
-    return isinstance(value, float | Decimal)
-
-
-def rows(table: Any) -> list[Row]:
-    return list(zip(*(column.to_pylist() for column in table.columns), strict=True))
-
-
-def order(row: Row) -> tuple[str, list[float]]:
-    """Does not depend on ties or on the last digits."""
-    exact = [None if is_inexact(value) else value for value in row]
-    return repr(exact), [round(float(value), 2) for value in row if is_inexact(value)]
-
-
-def is_same(one: Any, other: Any) -> bool:
-    if is_inexact(one) and is_inexact(other):
-        return math.isclose(one, other, **TOLERANCE) or (math.isnan(one) and math.isnan(other))
-    return bool(one == other)
-
-
-def is_official(value: Any, text: str) -> bool:
-    if is_inexact(value):
-        return math.isclose(value, float(text), **OFFICIAL_TOLERANCE)
-    if text.endswith("??"):
-        return str(value)[:-2] == text[:-2]
-    return str(value).strip() == text.strip()
-
-
-def agree(ours: list[Row], theirs: list[Row], same: Callable[[Any, Any], bool]) -> bool:
-    if list(map(len, ours)) != list(map(len, theirs)):
-        return False
-    return all(all(map(same, one, other)) for one, other in zip(ours, theirs, strict=True))
-
-
-def judge(expected: Iterable[Path], answers: str, is_right: Callable[[Any, Path], bool]) -> None:
+def judge(expected: Iterable[Path], answers: str, is_right: Callable[[Path, Path], bool]) -> None:
     pairs = [(Path(answers, f"{path.stem}.parquet"), path) for path in sorted(expected)]
-    wrong = [it.stem for it, path in pairs if not (it.exists() and is_right(read(it), path))]
-    print(f"  {len(pairs) - len(wrong)} of {len(pairs)} equal", *wrong)
-    sys.exit(bool(wrong) or not pairs)
+    wrong = [it.stem for it, path in pairs if not (it.exists() and is_right(it, path))]
+    print(f"  {len(pairs) - len(wrong)} of {len(pairs)} answers are right")
+    sys.exit(f"  wrong: {' '.join(wrong)}" if wrong else not pairs)
 
 
-def has_same_rows(ours: Any, path: Path) -> bool:
-    theirs = read(path)
-    return is_identical(ours, theirs) or agree(
-        sorted(rows(ours), key=order), sorted(rows(theirs), key=order), is_same
-    )
+def compare(tables: str, queries: str, expected: str, answers: str) -> None:
+    session = duckdb_session(list_tables(tables))
 
+    def is_right(ours: Path, theirs: Path) -> bool:
+        if has_same_rows(ours, theirs):
+            return True
+        print(f"  {ours.stem} has other rows: checking for ties with DuckDB", flush=True)
+        query = statements(Path(queries, f"{ours.stem}.sql").read_text())[-1]
+        return is_choice_among_ties(session, query, ours)
 
-def compare(answers: str, others: str) -> None:
-    judge(Path(answers).glob("*.parquet"), others, has_same_rows)
+    judge(Path(expected).glob("*.parquet"), answers, is_right)
 
 
 def official(queries: str, answers: str) -> None:
-    def is_right(ours: Any, path: Path) -> bool:
-        lines = path.read_text().splitlines()[1:]
-        return agree(rows(ours), [tuple(line.split("|")) for line in lines], is_official)
-
-    judge(Path(queries).glob("*.official"), answers, is_right)
+    judge(Path(queries).glob("*.official"), answers, has_official_rows)
 
 
 if __name__ == "__main__":
-    actions: list[Callable[..., None]] = [tpch, tpcds, json, files, run, compare, official]
+    actions: list[Callable[..., None]] = [tpch, tpcds, h2o, click, json, files]
+    actions += [run, compare, official]
     {action.__name__: action for action in actions}[sys.argv[1]](*sys.argv[2:])

@@ -1,8 +1,10 @@
 //! Runs a folder of queries, such as those of TPC-H, beside DataFusion in one process. Every row
 //! must give DataFusion's answers. The rows run in turn, and each query's median counts.
+//! Queries that DataFusion refuses are named, and Vivat does not run them.
 //!
 //! A query that begins with `-- with FLAGS` gets these flags, and writes a folder.
 
+mod report;
 mod wide;
 
 use std::fs;
@@ -13,7 +15,8 @@ use std::time::{Duration, Instant};
 
 use vivat_testkit::proxy::Rule;
 
-use crate::figures::{Seconds, medians, print_ratios, ratio_goal};
+use self::report::Measured;
+use crate::figures::Seconds;
 use crate::harness::network::Link;
 use crate::harness::{Cluster, Extras, JobView, Setup, Shape, command_of, describe, parse};
 use crate::memory;
@@ -73,51 +76,42 @@ pub fn run(options: &Options) {
         if names.is_empty() { &ROWS[..] } else { names },
     ]
     .concat();
-    let mut runs = vec![Vec::<Seconds>::new(); rows.len()];
-    let mut remarks = vec![String::new(); rows.len()];
+    let mut runs = vec![Vec::<Measured>::new(); rows.len()];
     for _ in 0..options.runs() {
         for (number, &row) in rows.iter().enumerate() {
-            let (seconds, remark) = if row == REFERENCE || OTHER_PEERS.contains(&row) {
-                (bench.peer(row), String::new())
+            let measured = if is_peer(row) {
+                bench.peer(row)
             } else {
-                bench.ours(row, &runs[0][0])
+                bench.ours(row, &runs[0][0].wall)
             };
-            runs[number].push(seconds);
-            remarks[number] = remark;
+            runs[number].push(measured);
         }
     }
 
-    let seconds: Vec<Seconds> = runs.iter().map(|runs| medians(runs)).collect();
-    for ((&row, own), remark) in rows.iter().zip(&seconds).zip(remarks) {
-        let sum: f64 = own.values().sum();
-        println!("{row:<14} {sum:>7.2} s, {} queries{remark}", own.len());
-        for (&other_row, other) in rows.iter().zip(&seconds) {
-            let is_baseline = [REFERENCE, "duckdb"].contains(&other_row)
-                || other_row.strip_prefix("old-") == Some(row)
-                || (row, other_row) == ("far", "near");
-            if is_baseline && ![other_row, REFERENCE].contains(&row) {
-                report(own, other, other_row);
-            }
-        }
-        // The other peers divide and round in their own ways.
-        assert!(row == REFERENCE || OTHER_PEERS.contains(&row) || bench.is_right(row, REFERENCE));
+    let medians: Vec<Measured> = runs.iter().map(|runs| Measured::median(runs)).collect();
+    let suite = bench.queries.file_name().unwrap_or_default();
+    report::print(&suite.to_string_lossy(), &rows, &medians);
+    // The other peers divide and round in their own ways.
+    for row in rows.into_iter().filter(|row| !is_peer(row)) {
+        println!("the answers of {row}:");
+        assert!(bench.is_right(row, REFERENCE));
     }
 }
 
-/// Prints a row's time and that of each query, divided by those of another row.
-fn report(own: &Seconds, other: &Seconds, other_name: &str) {
-    let ratio = own.values().sum::<f64>() / other.values().sum::<f64>();
-    let (mean, ratios) = print_ratios(&format!("  {ratio:.2} x {other_name}"), own, other);
-    match other_name {
-        REFERENCE => ratio_goal("all queries", ratio, 1.0),
-        "near" => ratio_goal("all queries", ratio, 1.3),
-        "duckdb" => {
-            let worst = ratios.into_values().fold(0.0, f64::max);
-            ratio_goal("the geometric mean", mean, 1.5);
-            ratio_goal("each query", worst, 3.0);
-        }
-        _ => {}
-    }
+fn is_peer(row: &str) -> bool {
+    row == REFERENCE || OTHER_PEERS.contains(&row)
+}
+
+/// Returns the seconds of some work, and the processor seconds of all our processes during it:
+/// commands, masters and workers.
+fn time<T>(work: impl FnOnce() -> T) -> (f64, f64) {
+    let used = || memory::family_cpu_seconds(std::process::id().into());
+    let before = used();
+    let began = Instant::now();
+    work();
+    let wall = began.elapsed().as_secs_f64();
+    // The kernel counts in hundredths, and no ratio may divide by 0.
+    (wall, (used() - before).max(0.01))
 }
 
 impl Bench {
@@ -129,32 +123,25 @@ impl Bench {
         }
     }
 
-    fn peer(&self, name: &str) -> Seconds {
+    fn peer(&self, name: &str) -> Measured {
         let mut command = Command::new(&self.python);
         command.args([SCRIPT, "run", name]);
         command.args([&self.tables, &self.queries, &self.answers.path().join(name)]);
         let output = command.stderr(Stdio::inherit()).output();
         let output = output.expect("the peers' Python starts");
         assert!(output.status.success(), "{}", describe(&output));
-        let printed = String::from_utf8_lossy(&output.stdout);
-        let lines = printed.lines().filter_map(|line| {
-            let (query, seconds) = line.strip_prefix("seconds ")?.split_once(' ')?;
-            Some((query.to_owned(), seconds.parse().ok()?))
-        });
-        lines.collect()
+        Measured::of_peer(&String::from_utf8_lossy(&output.stdout))
     }
 
     fn is_right(&self, name: &str, reference: &str) -> bool {
         let [reference, own] = [reference, name].map(|row| self.answers.path().join(row));
-        let agrees = |action, expected: &Path| {
+        let agrees = |action, folders: &[&PathBuf]| {
             let mut command = Command::new(&self.python);
-            let status = command
-                .args([SCRIPT, action])
-                .args([expected, &own])
-                .status();
+            let status = command.args([SCRIPT, action]).args(folders).status();
             status.expect("the peers' Python starts").success()
         };
-        agrees("compare", &reference) && (!self.is_official || agrees("official", &self.queries))
+        agrees("compare", &[&self.tables, &self.queries, &reference, &own])
+            && (!self.is_official || agrees("official", &[&self.queries, &own]))
     }
 
     /// Returns the arguments that write the answer to a query into the folder of a row.
@@ -188,7 +175,7 @@ impl Bench {
         line
     }
 
-    fn ours(&self, row: &str, reference: &Seconds) -> (Seconds, String) {
+    fn ours(&self, row: &str, reference: &Seconds) -> Measured {
         let mut cluster = match row {
             "alone" | "old-alone" => None,
             "cluster" | "old-cluster" => Some(self.cluster(row, 2)),
@@ -209,22 +196,22 @@ impl Bench {
                 },
             )
         });
-        let (mut seconds, mut struck) = (Seconds::new(), 0);
+        let (mut measured, mut struck) = (Measured::default(), 0);
         for (number, query) in reference.keys().enumerate() {
             let line = self.line(row, query);
-            let began = Instant::now();
-            self.ask(row, cluster.as_ref(), &line);
-            let mut took = began.elapsed();
+            let (mut wall, mut processor) = time(|| self.ask(row, cluster.as_ref(), &line));
             if let Some(cluster) = cluster.as_mut().filter(|_| row.ends_with("kills")) {
                 let kills_worker = row == "worker-kills" || (row == WIDE_KILLS && number % 2 == 0);
                 let victim = kills_worker.then_some(number % 3);
-                let began = Instant::now();
-                struck += usize::from(self.ask_amid_kill(cluster, &line, victim, took / 2));
-                took = began.elapsed();
+                let after = Duration::from_secs_f64(wall / 2.0);
+                (wall, processor) = time(|| {
+                    struck += usize::from(self.ask_amid_kill(cluster, &line, victim, after));
+                });
             }
-            seconds.insert(query.clone(), took.as_secs_f64());
+            measured.wall.insert(query.clone(), wall);
+            measured.processor.insert(query.clone(), processor);
         }
-        let remark = match cluster.as_mut() {
+        measured.remark = match cluster.as_mut() {
             Some(_) if row.ends_with("kills") => format!(", {struck} ended after their kill"),
             Some(cluster) => {
                 let peaks = [0, 1]
@@ -233,7 +220,7 @@ impl Bench {
             }
             None => String::new(),
         };
-        (seconds, remark)
+        measured
     }
 
     fn cluster(&self, row: &str, workers: usize) -> Cluster {

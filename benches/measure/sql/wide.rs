@@ -18,7 +18,7 @@ pub(super) fn run(bench: &Bench, runs: usize, has_spark: bool) {
             let rows = sides.each_mut().map(|side| ask(bench, side, run, &query));
             assert_eq!(rows[0], rows[1], "the rows of {query}");
         }
-        spark.extend(has_spark.then(|| bench.peer(SPARK)));
+        spark.extend(has_spark.then(|| bench.peer(SPARK).processor));
     }
     assert!(bench.is_right("wide", "narrow"));
 
