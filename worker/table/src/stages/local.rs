@@ -324,7 +324,11 @@ impl Builder<'_> {
         let sort = node.plan.clone().reset_state()?;
         let input = self.below_sort(&node.children[0], own, sort::threshold(&sort))?;
         let recompute = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
-        sort.replace_children(vec![input], recompute)
+        let sort = sort.replace_children(vec![input], recompute)?;
+        if self.local.stages.tuning.expects_enough_memory() {
+            return Ok(sort::without_large_heap(sort));
+        }
+        Ok(sort)
     }
 
     fn below_sort(&self, node: &Node, own: Range<usize>, hint: Option<ExprRef>) -> Result<Plan> {

@@ -3,22 +3,31 @@
 //! DataFusion sorts each batch by comparing columns, and then merges hundreds of batches. Here each
 //! row becomes one integer: the bytes of its key in which rows differ, and its number. Those are
 //! sorted much faster. Rows that do not fit go to DataFusion's sort, which can spill.
+//!
+//! A sort with a large limit does the same whenever it has twice the wanted rows, and keeps the
+//! better half. DataFusion keeps a heap, which soon costs more than sorting all rows.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{RecordBatch, UInt32Array};
-use datafusion::arrow::compute::{concat_batches, take_record_batch};
+use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array};
+use datafusion::arrow::compute::{concat_batches, filter_record_batch, take_record_batch};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::row::{Row, RowConverter, Rows, SortField};
-use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::utils::memory::RecordBatchMemoryCounter;
+use datafusion::common::{Result, ScalarValue};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::expressions::{
+    BinaryExpr, DynamicFilterPhysicalExpr, Literal, is_null,
+};
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use futures_util::{TryStreamExt, stream};
 
 use super::Plan;
@@ -31,6 +40,8 @@ const RESERVED_BYTES_MAX: usize = 3 << 30;
 /// How many bytes of a key go into its integer, and how far into the keys they are looked for.
 const PREFIX_BYTES: usize = 12;
 const SEARCHED_BYTES: usize = 96;
+/// A sort with a lower limit keeps its heap.
+const LARGE_LIMIT_ROWS: usize = 10_000;
 
 /// Returns an operator that does the work of a sort without a limit, over one partition.
 pub(super) fn in_memory(sort: &SortExec, input: Plan) -> Plan {
@@ -52,7 +63,7 @@ async fn sorted(sort: SortExec, task: Arc<TaskContext>) -> Result<SendableRecord
     // The texts of many batches may lie in one buffer.
     let mut buffers = RecordBatchMemoryCounter::new();
     while let Some(batch) = input.try_next().await? {
-        let bytes = COPIES * buffers.count_batch(&batch) + size_of::<u128>() * batch.num_rows();
+        let bytes = bytes_to_sort(&batch, &mut buffers);
         batches.push(batch);
         if reservation.try_grow(bytes).is_err() || reservation.size() > RESERVED_BYTES_MAX {
             let all = resumed(sort.input(), batches, input);
@@ -72,6 +83,160 @@ async fn sorted(sort: SortExec, task: Arc<TaskContext>) -> Result<SendableRecord
     });
     let batches = stream::iter(batches);
     Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
+}
+
+fn bytes_to_sort(batch: &RecordBatch, buffers: &mut RecordBatchMemoryCounter) -> usize {
+    COPIES * buffers.count_batch(batch) + size_of::<u128>() * batch.num_rows()
+}
+
+/// Returns an operator that does the work of a sort with a limit, over one partition.
+pub(super) fn without_large_heap(plan: Plan) -> Plan {
+    let (Some(sort), Some(limit)) = (plan.downcast_ref::<SortExec>().cloned(), plan.fetch()) else {
+        return plan;
+    };
+    // The heap ends early if its input is partly in order.
+    if limit < LARGE_LIMIT_ROWS
+        || sort.input().output_ordering().is_some()
+        || sort.expr().iter().any(is_random)
+        || sort.schema().fields().is_empty()
+    {
+        return plan;
+    }
+    Leaf::named(plan.name(), &plan, 1, move |_, task| {
+        let batches = stream::once(top_rows(sort.clone(), limit, task)).try_flatten();
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            sort.schema(),
+            batches,
+        )))
+    })
+}
+
+async fn top_rows(
+    sort: SortExec,
+    limit: usize,
+    task: Arc<TaskContext>,
+) -> Result<SendableRecordBatchStream> {
+    let reservation = MemoryConsumer::new(sort.name()).register(task.memory_pool());
+    let batch_rows = task.session_config().batch_size();
+    let mut input = sort.input().execute(0, task.clone())?;
+    let (mut batches, mut rows, mut bytes) = (Vec::new(), 0_usize, 0_usize);
+    let mut buffers = RecordBatchMemoryCounter::new();
+    let mut worst_key: Option<Vec<u8>> = None;
+
+    while let Some(mut batch) = input.try_next().await? {
+        if rows / 2 >= limit {
+            batches = best(&sort, batches, limit, batch_rows)?;
+            if let Some(last) = batches.last() {
+                let worst = last.slice(last.num_rows() - 1, 1);
+                worst_key = Some(keys(sort.expr(), &worst)?.row(0).data().to_vec());
+                update_threshold(&sort, &worst)?;
+            }
+            rows = limit;
+            buffers = RecordBatchMemoryCounter::new();
+            bytes = batches
+                .iter()
+                .map(|kept| bytes_to_sort(kept, &mut buffers))
+                .sum();
+        }
+        if let Some(worst) = &worst_key {
+            let is_better: Vec<bool> = keys(sort.expr(), &batch)?
+                .iter()
+                .map(|key| key.data() < worst.as_slice())
+                .collect();
+            batch = compacted(&filter_record_batch(
+                &batch,
+                &BooleanArray::from(is_better),
+            )?)?;
+        }
+        if batch.num_rows() == 0 {
+            continue;
+        }
+
+        rows += batch.num_rows();
+        bytes += bytes_to_sort(&batch, &mut buffers);
+        batches.push(batch);
+        if bytes > RESERVED_BYTES_MAX || reservation.try_resize(bytes).is_err() {
+            let all = resumed(sort.input(), batches, input);
+            let recompute = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
+            return Arc::new(sort)
+                .replace_children(vec![all], recompute)?
+                .execute(0, task);
+        }
+    }
+
+    let batches = best(&sort, batches, limit, batch_rows)?;
+    reservation.shrink(reservation.size() / COPIES * (COPIES - 1));
+    let batches = stream::iter(batches.into_iter().map(move |batch| {
+        let _is_held_until_the_end = &reservation;
+        Ok(batch)
+    }));
+    Ok(Box::pin(RecordBatchStreamAdapter::new(
+        sort.schema(),
+        batches,
+    )))
+}
+
+/// Returns the first `limit` rows in their order. No batch is empty.
+fn best(
+    sort: &SortExec,
+    batches: Vec<RecordBatch>,
+    limit: usize,
+    batch_rows: usize,
+) -> Result<Vec<RecordBatch>> {
+    let all = concat_batches(&sort.schema(), &batches)?;
+    drop(batches);
+    let order = order(&keys(sort.expr(), &all)?);
+    let end = limit.min(order.len());
+    (0..end)
+        .step_by(batch_rows)
+        .map(|start| {
+            let rows = order.slice(start, batch_rows.min(end - start));
+            compacted(&take_record_batch(&all, &rows)?)
+        })
+        .collect()
+}
+
+/// Copies the texts of a batch, so that it does not keep those of dropped rows in memory.
+fn compacted(batch: &RecordBatch) -> Result<RecordBatch> {
+    let columns = batch.columns().iter().map(|column| -> ArrayRef {
+        match column.data_type() {
+            DataType::Utf8View => Arc::new(column.as_string_view().gc()),
+            DataType::BinaryView => Arc::new(column.as_binary_view().gc()),
+            _ => column.clone(),
+        }
+    });
+    Ok(RecordBatch::try_new(batch.schema(), columns.collect())?)
+}
+
+/// Lets the [`threshold`] drop the rows whose first key comes after that of the row `worst`.
+fn update_threshold(sort: &SortExec, worst: &RecordBatch) -> Result<()> {
+    let key = sort.expr().first();
+    let values = key.expr.evaluate(worst)?.into_array(1)?;
+    let data_type = values.data_type();
+    // Floats and nested values need not compare as they sort.
+    if !(data_type.is_string() || data_type.is_primitive() && !data_type.is_floating()) {
+        return Ok(());
+    }
+    let bound = ScalarValue::try_from_array(&values, 0)?;
+    if bound.is_null() {
+        return Ok(());
+    }
+
+    let operator = if key.options.descending {
+        Operator::GtEq
+    } else {
+        Operator::LtEq
+    };
+    let mut passes = BinaryExpr::new(key.expr.clone(), operator, Arc::new(Literal::new(bound)));
+    if key.options.nulls_first {
+        passes = BinaryExpr::new(is_null(key.expr.clone())?, Operator::Or, Arc::new(passes));
+    }
+    if let Some(threshold) = sort.dynamic_expressions_produced().pop()
+        && let Some(threshold) = threshold.downcast_ref::<DynamicFilterPhysicalExpr>()
+    {
+        threshold.update(Arc::new(passes))?;
+    }
+    Ok(())
 }
 
 /// Returns true if a key has another value each time that it is computed.
