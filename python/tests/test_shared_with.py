@@ -108,6 +108,19 @@ def test_table_is_shared_where_that_saves_work(tables: Tables, query: str, scan_
         assert tables.rows(query, "", *flags) == tables.expected(query)
 
 
+@pytest.mark.parametrize(
+    ("groups", "condition", "is_shared"),
+    [("id", "stars = 1", False), ("k", "stars = 1", True), ("id", "true", True)],
+)
+def test_many_groups_are_not_shared_if_each_reader_looks_up_a_few(
+    tables: Tables, groups: str, condition: str, is_shared: bool
+) -> None:
+    query = f"""with w as (select {groups} g from t group by 1 having sum(stars) > 4)
+        select id from t where {condition} and id in (select g from w)
+        union all select id from t where stars = 2 and k in (select g from w)"""
+    assert ("shared-with" in tables.choices(query)) == is_shared
+
+
 @pytest.mark.parametrize("table", TIES, ids=range(len(TIES)))
 def test_table_that_picks_among_ties_equals_itself(tables: Tables, table: str) -> None:
     query = "select count(y.name) from w x join w y on x.id = y.id"

@@ -18,7 +18,16 @@ pub(super) struct Copies {
     pub(super) picks_among_ties: bool,
     /// How many readers have a filter that the optimizer would move to the scans of their copy.
     pub(super) filtered: usize,
+    /// How many have such a filter, or keys that would reach those scans.
+    pub(super) selective: usize,
     pub(super) count: usize,
+}
+
+/// The columns of a plan of which its reader wants only some values.
+#[derive(Default)]
+struct Selection {
+    by_constants: FilteredColumns,
+    by_keys: FilteredColumns,
 }
 
 /// Returns the repeated parts that group, join or pick among ties, the largest first.
@@ -26,7 +35,7 @@ pub(super) fn find(plan: &LogicalPlan) -> Result<Vec<Copies>> {
     let mut search = Search::default();
     search.add_names(plan)?;
     if !search.repeated_names.is_empty() {
-        search.visit(plan, None, &FilteredColumns::new())?;
+        search.visit(plan, None, &Selection::default())?;
     }
 
     let mut found = Vec::new();
@@ -133,9 +142,9 @@ impl Search {
     }
 
     fn visit_recursive(&mut self, query: &RecursiveQuery) -> Result<Subtree> {
-        self.visit(&query.static_term, None, &FilteredColumns::new())?;
+        self.visit(&query.static_term, None, &Selection::default())?;
         self.recursive_names.push(query.name.clone());
-        self.visit(&query.recursive_term, None, &FilteredColumns::new())?;
+        self.visit(&query.recursive_term, None, &Selection::default())?;
         self.recursive_names.pop();
         Ok(Subtree {
             reads_round: !self.recursive_names.is_empty(),
@@ -159,7 +168,7 @@ impl Search {
         &mut self,
         plan: &LogicalPlan,
         name: Option<&str>,
-        filtered: &FilteredColumns,
+        selection: &Selection,
     ) -> Result<Subtree> {
         let name = match plan {
             LogicalPlan::RecursiveQuery(query) => return self.visit_recursive(query),
@@ -187,8 +196,11 @@ impl Search {
         };
         let inputs = plan.inputs();
         for input in &inputs {
-            let mut below = filters::passed_on(plan, filtered, input);
-            below.extend(filters::own(plan, input));
+            let mut below = Selection {
+                by_constants: filters::passed_on(plan, &selection.by_constants, input),
+                by_keys: filters::passed_on(plan, &selection.by_keys, input),
+            };
+            below.by_constants.extend(filters::own(plan, input));
             let below = self.visit(input, name, &below)?;
             subtree.operators += below.operators;
             subtree.groups_or_joins |= below.groups_or_joins;
@@ -196,7 +208,11 @@ impl Search {
             subtree.picks_among_ties |= below.picks_among_ties && inputs.len() == 1;
         }
         plan.apply_subqueries(|subquery| {
-            let below = self.visit(subquery, name, &FilteredColumns::new())?;
+            let below = Selection {
+                by_keys: filters::looked_up(plan, subquery),
+                ..Selection::default()
+            };
+            let below = self.visit(subquery, name, &below)?;
             subtree.operators += below.operators;
             subtree.reads_round |= below.reads_round;
             Ok(TreeNodeRecursion::Continue)
@@ -207,12 +223,14 @@ impl Search {
             && !subtree.reads_round
             && can_be_stored(plan)
         {
-            self.add(plan, name, &subtree, filters::reach_scan(plan, filtered));
+            self.add(plan, name, &subtree, selection);
         }
         Ok(subtree)
     }
 
-    fn add(&mut self, plan: &LogicalPlan, name: &str, subtree: &Subtree, is_filtered: bool) {
+    fn add(&mut self, plan: &LogicalPlan, name: &str, subtree: &Subtree, selection: &Selection) {
+        let is_filtered = filters::reach_scan(plan, &selection.by_constants);
+        let is_selective = is_filtered || filters::reach_scan(plan, &selection.by_keys);
         // One use in a recursive term stands for those of all rounds.
         let count = if self.recursive_names.is_empty() {
             1
@@ -220,17 +238,20 @@ impl Search {
             2
         };
         let filtered = if is_filtered { count } else { 0 };
+        let selective = if is_selective { count } else { 0 };
         let known = self.by_size.entry(subtree.operators).or_default();
         match known.iter_mut().find(|copies| is_copy(plan, &copies.plan)) {
             Some(copies) => {
                 copies.count += count;
                 copies.filtered += filtered;
+                copies.selective += selective;
             }
             None => known.push(Copies {
                 plan: plan.clone(),
                 name: name.to_owned(),
                 picks_among_ties: subtree.picks_among_ties,
                 filtered,
+                selective,
                 count,
             }),
         }
