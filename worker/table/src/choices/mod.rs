@@ -10,6 +10,7 @@ pub(crate) mod distinct_pairs;
 mod estimate;
 pub(crate) mod expressions;
 pub(crate) mod join_order;
+pub(crate) mod keys_first;
 pub(crate) mod or_union;
 pub(crate) mod range_join;
 pub(crate) mod rollup_once;

@@ -22,16 +22,19 @@ pub(crate) enum Rule {
     OrUnion,
     #[display("distinct-pairs")]
     DistinctPairs,
+    #[display("keys-first")]
+    KeysFirst,
 }
 
 impl Rule {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::SharedWith,
         Self::JoinOrder,
         Self::RangeIndex,
         Self::RollupOnce,
         Self::OrUnion,
         Self::DistinctPairs,
+        Self::KeysFirst,
     ];
 }
 

@@ -48,7 +48,7 @@ use super::syntax::{Parsed, Refusal, TableName, tables};
 use super::text_values::TextValues;
 use super::{coercion, walk};
 use crate::choices::{
-    Chooser, distinct_pairs, join_order, or_union, range_join, rollup_once, shared_with,
+    Chooser, distinct_pairs, join_order, keys_first, or_union, range_join, rollup_once, shared_with,
 };
 use crate::differences::{DisguiseWatches, RestoreWatches, Suspects, watching_rule};
 use crate::functions::PIN;
@@ -296,7 +296,7 @@ pub(crate) async fn physical_plan(
     // Lets a filter guard the steps before a fence. It follows `guard_divisions`, which cannot look
     // into the calls that it makes. `test_growth.py`
     let optimized = filters::pass_fences(optimized, state)?;
-    let optimized = choose(optimized, &chooser)?;
+    let optimized = choose(optimized, &chooser, state)?;
 
     // Lets the conditions of a join on `or` guard each other. It follows the rules that take
     // conditions apart. `test_joins.py`
@@ -345,9 +345,12 @@ fn optimize(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
 
 /// Applies the rules that choose by estimates. They follow the optimizer, which has moved filters
 /// to their tables and found the keys of joins.
-fn choose(plan: LogicalPlan, chooser: &Chooser) -> Result<LogicalPlan> {
+fn choose(plan: LogicalPlan, chooser: &Chooser, state: &SessionState) -> Result<LogicalPlan> {
     chooser.add_common_tables(&plan)?;
     shared_with::note_tables(&plan, chooser)?;
+
+    // Finds the keys that a limit takes of a wide join first. `limits.rs`
+    let plan = keys_first::narrow_limited_joins(plan, chooser, state)?;
 
     // Orders inner joins. It precedes the rules that replace a join. `test_joins.py`
     let chosen = join_order::order_joins(plan, chooser)?;

@@ -4,6 +4,7 @@ mod aggregates;
 mod differences;
 mod guesses;
 mod kept;
+mod limits;
 mod loads;
 mod programs;
 mod queries;

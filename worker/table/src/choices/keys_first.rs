@@ -1,0 +1,261 @@
+//! Finds the few rows that a limit takes of a large join, before it reads their other columns.
+//!
+//! ```text
+//! Sort: a.price, fetch=10        Sort: a.price, fetch=10
+//!   Join: a.k = b.k                RightSemi Join: key = a.k
+//!     a: all columns       =>        Projection: a.k as key
+//!     b: all columns                   Sort: a.price, fetch=10
+//!                                        Join: a.k = b.k, of only a.k, a.price and b.k
+//!                                    Join: a.k = b.k, of all columns
+//! ```
+//!
+//! The keys of the semi join then filter the wide scans (`stages/keys`). It passes all rows that
+//! the first limit took, and maybe others with their keys. So the second limit gives a right
+//! answer, even if it picks other rows among ties.
+
+use std::sync::Arc;
+
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Column, JoinConstraint, JoinType, NullEquality, Result};
+use datafusion::datasource::source_as_provider;
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::{
+    Expr, ExprSchemable, FetchType, Join, LogicalPlan, LogicalPlanBuilder, Projection, SkipType,
+    ident,
+};
+use datafusion::optimizer::OptimizerRule;
+use datafusion::optimizer::optimize_projections::OptimizeProjections;
+
+use super::{Chooser, Rule, label};
+use crate::inspect::{columns, has_expression};
+use crate::source::Table;
+use crate::trees::RewriteTree;
+
+/// A key must have this many times more values than the limit has rows.
+const REDUCTION_MIN: u64 = 100;
+/// The whole join must read this many times the columns of the first.
+const WIDTH_FACTOR_MIN: usize = 3;
+/// A low guess for a text or a list.
+const VALUE_BYTES: usize = 8;
+
+/// Rewrites an optimized plan.
+pub(crate) fn narrow_limited_joins(
+    plan: LogicalPlan,
+    chooser: &Chooser,
+    state: &SessionState,
+) -> Result<LogicalPlan> {
+    // Only hash joins in stages pass their keys to scans.
+    let options = state.config().options();
+    let has_key_filters =
+        options.optimizer.prefer_hash_join && state.config().target_partitions() > 1;
+    if !chooser.accepts(Rule::KeysFirst, has_key_filters) {
+        return Ok(plan);
+    }
+
+    let rewriter = Rewriter { chooser, state };
+    let narrowed = plan.rewrite_up(|mut plan| {
+        let filtered = match taken_rows(&plan) {
+            Some((rows, input)) => rewriter.filtered_input(&plan, input, rows)?,
+            None => None,
+        };
+        let has_changed = filtered.is_some();
+        match (&mut plan, filtered) {
+            (LogicalPlan::Sort(sort), Some(input)) => sort.input = input,
+            (LogicalPlan::Limit(limit), Some(input)) => limit.input = input,
+            _ => {}
+        }
+        Ok(Transformed::new_transformed(plan, has_changed))
+    })?;
+    Ok(narrowed.data)
+}
+
+/// Returns how many rows a limit needs, with those that it skips, and its input.
+fn taken_rows(plan: &LogicalPlan) -> Option<(usize, &Arc<LogicalPlan>)> {
+    let (rows, input) = match plan {
+        LogicalPlan::Sort(sort) => (sort.fetch?, &sort.input),
+        LogicalPlan::Limit(limit) => match (limit.get_skip_type(), limit.get_fetch_type()) {
+            (Ok(SkipType::Literal(skipped)), Ok(FetchType::Literal(Some(fetched)))) => {
+                (skipped.checked_add(fetched)?, &limit.input)
+            }
+            _ => return None,
+        },
+        _ => return None,
+    };
+    // A plan states its limits as signed numbers.
+    i64::try_from(rows).is_ok().then_some((rows, input))
+}
+
+struct Rewriter<'r> {
+    chooser: &'r Chooser,
+    state: &'r SessionState,
+}
+
+impl Rewriter<'_> {
+    /// Returns the semi join that replaces the input of a limit, if the rule applies.
+    fn filtered_input(
+        &self,
+        limit: &LogicalPlan,
+        input: &Arc<LogicalPlan>,
+        rows: usize,
+    ) -> Result<Option<Arc<LogicalPlan>>> {
+        if !self.only_joins_tables(input) || has_expression(limit, must_run_once)? {
+            return Ok(None);
+        }
+        let mut keys: Vec<Expr> = Vec::new();
+        for equal in self.keys(input, rows) {
+            if !equal.iter().any(|key| keys.contains(key)) {
+                keys.extend(equal.into_iter().next());
+            }
+        }
+        if keys.is_empty() {
+            return Ok(None);
+        }
+
+        let taken = if matches!(limit, LogicalPlan::Sort(_)) {
+            limit.clone()
+        } else {
+            LogicalPlanBuilder::new_from_arc(input.clone())
+                .limit(0, Some(rows))?
+                .build()?
+        };
+        let (mut items, mut on) = (Vec::new(), Vec::new());
+        for (number, key) in keys.into_iter().enumerate() {
+            let name = format!("__taken_key_{number}");
+            on.push((ident(&name), key.clone()));
+            items.push(key.alias(name));
+        }
+        let taken = LogicalPlan::Projection(Projection::try_new(items, Arc::new(taken))?);
+        let taken = OptimizeProjections::new().rewrite(taken, self.state)?.data;
+        let gains = scanned_columns(&taken) * WIDTH_FACTOR_MIN <= scanned_columns(input);
+        if !self.chooser.accepts(Rule::KeysFirst, gains) {
+            return Ok(None);
+        }
+
+        let what = format!("the join of {}", label(input));
+        self.chooser.note(Rule::KeysFirst, &what, rows as u64);
+        let join = Join::try_new(
+            Arc::new(taken),
+            input.clone(),
+            on,
+            None,
+            JoinType::RightSemi,
+            JoinConstraint::On,
+            NullEquality::NullEqualsNothing,
+            false,
+        )?;
+        Ok(Some(Arc::new(LogicalPlan::Join(join))))
+    }
+
+    /// Returns true if a plan has only inner joins, and no operator that picks rows. Its keys are
+    /// then never null, and a second run gives the same rows.
+    fn only_joins_tables(&self, plan: &LogicalPlan) -> bool {
+        let is_allowed = match plan {
+            LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) => {
+                true
+            }
+            LogicalPlan::Join(join) => {
+                join.join_type == JoinType::Inner
+                    && join.null_equality == NullEquality::NullEqualsNothing
+            }
+            // A text would be parsed twice.
+            LogicalPlan::TableScan(scan) if scan.fetch.is_none() && scan.skip.is_none() => {
+                source_as_provider(&scan.source).is_ok_and(|provider| {
+                    provider.downcast_ref::<Table>().is_some_and(|table| {
+                        self.chooser
+                            .accepts(Rule::KeysFirst, table.has_stated_types())
+                    })
+                })
+            }
+            _ => false,
+        };
+        is_allowed
+            && plan
+                .inputs()
+                .into_iter()
+                .all(|input| self.only_joins_tables(input))
+    }
+
+    /// Returns a list for each equality that is worth a filter: the plan's columns with its value.
+    fn keys(&self, plan: &LogicalPlan, rows: usize) -> Vec<Vec<Expr>> {
+        let mut keys: Vec<Vec<Expr>> = plan
+            .inputs()
+            .into_iter()
+            .flat_map(|input| self.keys(input, rows))
+            .collect();
+        if let LogicalPlan::Join(join) = plan {
+            for pair in &join.on {
+                if self
+                    .chooser
+                    .accepts(Rule::KeysFirst, self.saves_shuffle(join, pair, rows))
+                {
+                    let plain = [&pair.0, &pair.1]
+                        .into_iter()
+                        .filter(|key| key.try_as_col().is_some() && has_exact_values(key, plan));
+                    keys.push(plain.cloned().collect());
+                }
+            }
+        }
+
+        let sources: Vec<Expr> = match plan {
+            LogicalPlan::Projection(projection) => {
+                projection.expr.iter().cloned().map(Expr::unalias).collect()
+            }
+            LogicalPlan::SubqueryAlias(alias) => columns(&alias.input),
+            _ => return keys,
+        };
+        for equal in &mut keys {
+            *equal = sources
+                .iter()
+                .zip(plan.schema().iter())
+                .filter(|(source, _)| equal.contains(source))
+                .map(|(_, column)| Expr::Column(Column::from(column)))
+                .collect();
+        }
+        keys
+    }
+
+    /// Returns true if neither side could be broadcast, and if a few keys drop most rows of both.
+    /// With a broadcast, a plain limit ends the scan of the other side after its first rows.
+    fn saves_shuffle(&self, join: &Join, keys: &(Expr, Expr), rows: usize) -> bool {
+        let options = &self.state.config().options().optimizer;
+        let broadcast_bytes = options.hash_join_single_partition_threshold as u64;
+        [(&join.left, &keys.0), (&join.right, &keys.1)]
+            .into_iter()
+            .all(|(side, key)| {
+                let estimate = self.chooser.estimate(side);
+                estimate.rows().saturating_mul(row_bytes(side)) >= broadcast_bytes
+                    && estimate.distinct(key) / REDUCTION_MIN >= rows as u64
+            })
+    }
+}
+
+fn must_run_once(expr: &Expr) -> bool {
+    expr.is_volatile_node()
+        || matches!(
+            expr,
+            Expr::Exists(_)
+                | Expr::InSubquery(_)
+                | Expr::ScalarSubquery(_)
+                | Expr::SetComparison(_)
+        )
+}
+
+fn has_exact_values(key: &Expr, plan: &LogicalPlan) -> bool {
+    key.get_type(plan.schema())
+        .is_ok_and(|own| own.is_integer() || own.is_string() || own.is_decimal())
+}
+
+fn row_bytes(plan: &LogicalPlan) -> u64 {
+    plan.schema()
+        .fields()
+        .iter()
+        .map(|field| field.data_type().primitive_width().unwrap_or(VALUE_BYTES) as u64)
+        .sum()
+}
+
+fn scanned_columns(plan: &LogicalPlan) -> usize {
+    match plan {
+        LogicalPlan::TableScan(_) => plan.schema().fields().len(),
+        _ => plan.inputs().into_iter().map(scanned_columns).sum(),
+    }
+}
