@@ -16,13 +16,17 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 const BUSY_TICKS: u64 = 30;
 
 fn start() -> Cluster {
+    start_with("--memory=64MiB")
+}
+
+fn start_with(memory: &str) -> Cluster {
     let shape = Shape {
         masters: 1,
         workers: 1,
         slots: 2,
     };
     let extras = Extras {
-        worker_args: ["--memory=64MiB", "--disk=40MiB"].map(str::to_owned).into(),
+        worker_args: [memory, "--disk=40MiB"].map(str::to_owned).into(),
         ..Extras::default()
     };
     let cluster = Cluster::start_with(shape, &extras);
@@ -156,6 +160,23 @@ fn greedy_queries_harm_neither_the_worker_nor_another_owners_job() {
     for ending in ["failed", "lost", "killed"] {
         assert_eq!(view.attempts(ending), 0, "{}", view.0);
     }
+}
+
+#[test]
+fn idle_query_process_gives_back_the_memory_that_it_has_kept() {
+    let mut cluster = start_with("--memory=4GiB");
+    let worker = cluster.worker(0).id().to_string();
+    let query = "select max(repeat('x', 30000) || id) > 'x' from t where id < 8000";
+    cluster.run(&["sql", "--table=t=t.csv", query]);
+    let processes = query_processes(&worker);
+    assert!(!processes.is_empty());
+    for process in &processes {
+        assert!(of_process(process, "environ").contains("PURGE_MULT=1000"));
+    }
+
+    // The texts alone took 229 MiB.
+    await_true("less memory", || memory_kib(&worker) < 160 << 10);
+    assert_eq!(query_processes(&worker), processes);
 }
 
 #[test]

@@ -16,6 +16,7 @@ use vivat_engine::{
 use vivat_shared::attempt::InputFile;
 use vivat_shared::threads;
 
+use super::freed;
 use super::inputs::Client;
 use super::wire::{self, Ending, Event, Failure, Order, SentInput, Work};
 use crate::dialect::syntax::SqlError;
@@ -53,6 +54,7 @@ pub fn serve_queries(allow_huge_pages: fn(bool)) -> ExitCode {
 
 fn serve(allow_huge_pages: fn(bool)) -> io::Result<std::convert::Infallible> {
     let socket = Arc::new(UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?));
+    freed::give_back_when_asked()?;
     // The last query keeps its plan for further tasks.
     let mut last: Option<(Definition, Arc<Sql>)> = None;
     let mut counted = Duration::ZERO;
@@ -185,10 +187,7 @@ fn attempt(
         cancel: &CancelFlag::default(),
     };
     let connecting = channel.clone();
-    let client = Arc::new(Client {
-        connect: Arc::new(move || connecting.connect()),
-        idle: Arc::default(),
-    });
+    let client = Arc::new(Client::new(move || connecting.connect()));
 
     match order.work {
         Work::Plan {

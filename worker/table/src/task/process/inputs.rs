@@ -3,7 +3,8 @@
 //! Each open input has a socket, and a thread of the worker that answers on it. The process reads
 //! a local file by itself, with the descriptor that the worker has opened.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::ops::Range;
 use std::os::unix::net::UnixStream;
@@ -21,6 +22,8 @@ use crate::stored::SampledFile;
 const READ_BYTES_MAX: usize = 1 << 20;
 /// Each socket keeps a thread and a buffer in the worker.
 const IDLE_SOCKETS_MAX: usize = 8;
+/// A scan opens a file for its footer and for each of its splits. So an attempt keeps this many.
+const KEPT_FILES_MAX: usize = 8;
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Request {
@@ -129,11 +132,41 @@ impl Server {
 #[derive(Clone, derive_more::Debug)]
 pub(super) struct Client {
     #[debug(skip)]
-    pub(super) connect: Arc<dyn Fn() -> io::Result<UnixStream> + Send + Sync>,
-    pub(super) idle: Arc<Mutex<Vec<Arc<UnixStream>>>>,
+    connect: Arc<dyn Fn() -> io::Result<UnixStream> + Send + Sync>,
+    idle: Arc<Mutex<Vec<Arc<UnixStream>>>>,
+    /// The local files that the worker has opened last, the newest first.
+    files: Arc<Mutex<VecDeque<(InputFile, File)>>>,
 }
 
 impl Client {
+    pub(super) fn new(
+        connect: impl Fn() -> io::Result<UnixStream> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            connect: Arc::new(connect),
+            idle: Arc::default(),
+            files: Arc::default(),
+        }
+    }
+
+    /// Readers name their offsets, so they can share an open file.
+    fn local_file(&self, file: &InputFile) -> Result<File, InputError> {
+        if let Some((_, open)) = self.files.lock().iter().find(|(known, _)| known == file) {
+            return open.try_clone().map_err(InputError::Io);
+        }
+        let connection = self.connection()?;
+        connection.ask(&Request::Open(file.into()))?;
+        let open = send(&connection.socket, &Request::TakeFile)
+            .and_then(|()| receive_descriptor(&connection.socket))
+            .map(File::from)
+            .map_err(InputError::Io)?;
+
+        let mut files = self.files.lock();
+        files.push_front((file.clone(), open.try_clone().map_err(InputError::Io)?));
+        files.truncate(KEPT_FILES_MAX);
+        Ok(open)
+    }
+
     fn connection(&self) -> Result<Connection, InputError> {
         let idle = self.idle.lock().pop();
         let socket = idle
@@ -175,14 +208,11 @@ impl InputOpener for Client {
     }
 
     fn open(&self, file: &InputFile) -> Result<Box<dyn InputReader>, InputError> {
+        if file.origin.is_local() {
+            return LocalFiles::reader(self.local_file(file)?, file);
+        }
         let mut connection = self.connection()?;
         connection.length = connection.ask(&Request::Open(file.into()))?;
-        if file.origin.is_local() {
-            let open = send(&connection.socket, &Request::TakeFile)
-                .and_then(|()| receive_descriptor(&connection.socket))
-                .map_err(InputError::Io)?;
-            return LocalFiles::reader(open.into(), file);
-        }
         connection.is_open = true;
         Ok(Box::new(connection))
     }
@@ -248,5 +278,40 @@ impl Drop for Connection {
         if is_usable && idle.len() < IDLE_SOCKETS_MAX {
             idle.push(self.socket.clone());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use vivat_shared::threads;
+
+    use super::*;
+
+    #[test]
+    fn attempt_asks_the_worker_again_only_for_files_that_it_no_longer_keeps() {
+        let client = Client::new(|| {
+            let (socket, other_end) = UnixStream::pair()?;
+            let server = Server {
+                opener: Some(Arc::new(LocalFiles)),
+                spills: None,
+                errors: Mutex::default(),
+            };
+            threads::named("query-input").spawn(move || server.serve(&socket))?;
+            Ok(other_end)
+        });
+        let dir = tempfile::tempdir().unwrap();
+        let mut files = Vec::new();
+        for number in 0..=KEPT_FILES_MAX {
+            let path = dir.path().join(number.to_string());
+            std::fs::write(&path, number.to_string()).unwrap();
+            files.push(LocalFiles::describe(&path, "a").unwrap());
+            client.open(&files[number]).unwrap();
+            std::fs::remove_file(&path).unwrap();
+        }
+
+        assert!(client.open(&files[0]).is_err());
+        let (mut reader, mut content) = (client.open(&files[1]).unwrap(), [0]);
+        assert_eq!(reader.read_at(&mut content, 0).unwrap(), 1);
+        assert_eq!(&content, b"1");
     }
 }

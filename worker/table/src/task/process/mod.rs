@@ -6,9 +6,10 @@
 //! network.
 //!
 //! `pool` keeps the processes and watches their memory. `parent` and `child` are the two ends of an
-//! attempt, and `inputs` lets the child read through the worker.
+//! attempt, and `inputs` lets the child read through the worker. `freed` takes unused memory back.
 
 mod child;
+mod freed;
 mod inputs;
 mod parent;
 mod pool;

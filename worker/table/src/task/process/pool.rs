@@ -9,7 +9,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,7 @@ use vivat_engine::CancelFlag;
 use vivat_shared::threads;
 
 use super::QUERY_PROCESS_ARGUMENT;
+use super::freed::FreedMemory;
 
 /// What all processes may use beyond `--memory`. Deployments allow 256 MiB; the rest of that is for
 /// the binary's code, and for what is allocated between two checks.
@@ -31,6 +32,10 @@ const SMALL_PROCESS_BYTES: u64 = 48 << 20;
 const GROWTH_BYTES_PER_MS: u64 = 8 << 20;
 const CHECK_INTERVAL_MS: (u64, u64) = (2, 50);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+/// An idle process keeps its freed memory this long, for the next stage or query.
+const IDLE_KEEPING_TIME: Duration = Duration::from_secs(2);
+/// While memory is short, freed memory is asked back at most this often.
+const ASKING_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) static POOL: OnceLock<Pool> = OnceLock::new();
 
@@ -46,6 +51,7 @@ pub fn isolate_queries(memory_bytes: u64) -> io::Result<()> {
     }
     let pool = POOL.get_or_init(|| Pool {
         memory_bytes_max: memory_bytes.saturating_add(OVERHEAD_BYTES),
+        keeping_bytes_max: memory_bytes / 2,
         processes: Mutex::default(),
         has_work: Condvar::new(),
     });
@@ -57,6 +63,9 @@ pub fn isolate_queries(memory_bytes: u64) -> io::Result<()> {
 
 pub(super) struct Pool {
     memory_bytes_max: u64,
+    /// Above this use, memory is short. The processes then keep nothing that they have freed, so
+    /// that none is killed for it.
+    keeping_bytes_max: u64,
     processes: Mutex<Vec<Process>>,
     has_work: Condvar,
 }
@@ -65,6 +74,7 @@ struct Process {
     child: Child,
     socket: Arc<UnixStream>,
     memory: MemoryGauge,
+    freed: FreedMemory,
     state: State,
     is_killed_for_memory: bool,
     /// The result of [`kernel_kills`] when its attempt began.
@@ -181,6 +191,11 @@ impl Pool {
             if used > self.memory_bytes_max {
                 free_memory(&mut processes);
             }
+            for process in processes.iter_mut() {
+                if process.owes_freed_memory(used > self.keeping_bytes_max) {
+                    process.freed.ask_back();
+                }
+            }
             let growth = GROWTH_BYTES_PER_MS * processes.len().max(1) as u64;
             let safe_ms = self.memory_bytes_max.saturating_sub(used) / growth;
             let interval =
@@ -218,16 +233,20 @@ fn kernel_kills() -> Option<u64> {
 impl Process {
     fn start() -> io::Result<Self> {
         let (socket, other_end) = UnixStream::pair()?;
-        let child = Command::new(vivat_exec::own_binary())
+        let mut command = Command::new(vivat_exec::own_binary());
+        // Without a gauge, the pool would never learn that memory is short.
+        let may_keep = MemoryGauge::new(std::process::id()).pages().is_some();
+        let freed = FreedMemory::attach(&mut command, may_keep)?;
+        let child = command
             .arg0("vivat")
             .arg(QUERY_PROCESS_ARGUMENT)
             .stdin(OwnedFd::from(other_end))
-            .stdout(Stdio::null())
             // Ctrl-C is for the worker, which may let its tasks finish.
             .process_group(0)
             .spawn()?;
         Ok(Self {
             memory: MemoryGauge::new(child.id()),
+            freed,
             child,
             is_killed_for_memory: false,
             kernel_kills: None,
@@ -243,6 +262,15 @@ impl Process {
             State::Idle { since } => Some(since),
             State::Busy { .. } | State::Killed => None,
         }
+    }
+
+    fn owes_freed_memory(&self, is_memory_short: bool) -> bool {
+        let (now, asked_at) = (Instant::now(), self.freed.asked_at);
+        if is_memory_short {
+            return asked_at + ASKING_INTERVAL <= now;
+        }
+        self.idle_since()
+            .is_some_and(|since| (asked_at..now).contains(&(since + IDLE_KEEPING_TIME)))
     }
 
     fn excess_bytes(&self) -> u64 {
