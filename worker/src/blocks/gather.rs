@@ -78,6 +78,13 @@ impl Blocks {
     ) -> Result<(Vec<u8>, Traffic), BlockReadError> {
         let own = self.identity().map(|identity| identity.worker);
         let mut batches = batches(ranges, own, turn as usize, &failed.lock());
+        let ticket = |dataset: DatasetId| tickets.get(&dataset).cloned().unwrap_or_default();
+        if let [only] = &batches[..] {
+            // Its pieces are in order, so they need no copy.
+            let (bytes, traffic) = self.read_batch(only, ticket(only.dataset), failed).await?;
+            return Ok((bytes.into(), traffic));
+        }
+
         let total: u64 = batches.iter().map(|batch| batch.bytes).sum();
         // Otherwise all tasks of a stage would begin with the same holder.
         let first = (turn as usize).checked_rem(batches.len()).unwrap_or(0);
@@ -85,7 +92,7 @@ impl Blocks {
 
         let mut answers = stream::iter(&batches)
             .map(|batch| async move {
-                let ticket = tickets.get(&batch.dataset).cloned().unwrap_or_default();
+                let ticket = ticket(batch.dataset);
                 Ok((batch, self.read_batch(batch, ticket, failed).await?))
             })
             .buffer_unordered(REQUESTS_AT_ONCE);
@@ -227,7 +234,9 @@ fn batches<'b>(
             let bytes = range.end - range.start;
             let key = (dataset, holder.map(|holder| holder.worker));
             let has_room = |batch: &Batch<'_>| {
-                batch.bytes + bytes <= REQUEST_BYTES_MAX && batch.pieces.len() < REQUEST_RANGES_MAX
+                // What comes from this worker's disk need not fit in a message.
+                let fits = holder.is_none() || batch.bytes + bytes <= REQUEST_BYTES_MAX;
+                fits && batch.pieces.len() < REQUEST_RANGES_MAX
             };
             if !open.get(&key).is_some_and(|last| has_room(&batches[*last])) {
                 open.insert(key, batches.len());
@@ -349,5 +358,9 @@ mod tests {
             Vec::from_iter(sizes),
             [(2, 1 << 20), (2, 1 << 20), (2, (1 << 20) - 7)]
         );
+
+        let ranges = [(&blocks[1], 7..3 << 20)].into_iter();
+        let local = batches(ranges, Some(WorkerId(1)), 0, &BTreeSet::new());
+        assert_eq!(local.len(), 1);
     }
 }

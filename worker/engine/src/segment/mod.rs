@@ -42,7 +42,7 @@ mod writer;
 
 pub use error::{Damage, SegmentError};
 pub use file::{FileRange, SegmentFile, open_run, verify};
-pub use packing::{SegmentCompression, UnknownCompression};
+pub use packing::{SegmentCompression, UnknownCompression, compress_lz4};
 pub use reader::SegmentReader;
 pub use writer::SegmentWriter;
 

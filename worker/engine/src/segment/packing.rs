@@ -153,6 +153,12 @@ impl Packer {
     }
 }
 
+/// Returns the bytes as one lz4 block without their size, or `None` if they are too many for that.
+#[must_use]
+pub fn compress_lz4(raw: &[u8]) -> Option<Vec<u8>> {
+    lz4::block::compress(raw, None, false).ok()
+}
+
 /// Returns the first bytes of a buffer. The buffer never shrinks, except after a huge record.
 fn room(buffer: &mut Vec<u8>, bytes: usize) -> &mut [u8] {
     if buffer.len() < bytes || buffer.len() > 2 * bytes.max(2 * BLOCK_RAW_BYTES) {

@@ -4,10 +4,12 @@
 //! bytes and time than the rows do. So it is used only for nested and other rare types.
 //!
 //! ```text
-//! number or boolean: has nulls (u8) | their bitmap | the values
-//! text or binary:    has nulls (u8) | their bitmap | the lengths (u32) | the bytes
+//! number or boolean: head (u8) | the bitmap of nulls | the values
+//! text or binary:    head (u8) | the bitmap of nulls | the lengths | the bytes
 //! any other:         size (u32) | a batch of this column as Arrow IPC
 //! ```
+//!
+//! The head has the [stored width](narrow) of a value or length, and says if there is a bitmap.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,10 +24,14 @@ use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::scalar::copy_array_data;
 use datafusion::common::{Result, exec_datafusion_err, internal_err};
 
-use super::damaged;
+use super::{damaged, narrow};
 use crate::types::ipc;
 
 const LENGTH_BYTES: usize = size_of::<u32>();
+/// A bit of a column's head. No width reaches it.
+const HAS_NULLS: u8 = 0x80;
+/// Arrow's view of a text has its length, and then the text itself if it has at most this size.
+const INLINE_BYTES: usize = 12;
 
 /// How the values of a column are encoded.
 #[derive(Debug, Clone, Copy)]
@@ -139,15 +145,11 @@ impl Columns {
         Ok(())
     }
 
-    /// Appends the rows to `out`.
+    /// Appends the rows to `out`. There must be at least one.
     pub(super) fn encode(self, out: &mut Vec<u8>) -> Result<()> {
         for column in self.columns {
             if column.arrays.is_empty() {
-                let nulls = column.nulls.as_slice();
-                out.push(nulls.is_some().into());
-                out.extend_from_slice(nulls.unwrap_or_default());
-                out.extend_from_slice(&column.fixed);
-                out.extend_from_slice(&column.texts);
+                column.encode(self.rows, out)?;
             } else {
                 let batch = RecordBatch::try_from_iter([("", joined(&column.arrays)?)])?;
                 let encoded = ipc::encode(&batch)?;
@@ -167,9 +169,8 @@ impl Columns {
     ) -> Result<()> {
         self.make_room(schema.fields().len());
         self.rows += rows;
-        self.bytes += bytes.len();
         for (column, field) in self.columns.iter_mut().zip(schema.fields()) {
-            column.decode(Layout::new(field.data_type()), &mut bytes, rows)?;
+            self.bytes += column.decode(Layout::new(field.data_type()), &mut bytes, rows)?;
         }
         if bytes.is_empty() {
             Ok(())
@@ -204,18 +205,7 @@ impl Column {
                 self.fixed
                     .extend_from_slice(&bytes[rows.start * width..rows.end * width]);
             }
-            Values::Variable(texts) => {
-                self.fixed.reserve(rows.len() * LENGTH_BYTES);
-                for row in rows.clone() {
-                    let text = if texts.is_valid(row) {
-                        texts.value(row)
-                    } else {
-                        &[]
-                    };
-                    self.fixed.extend_from_slice(&counted(text.len())?);
-                    self.texts.extend_from_slice(text);
-                }
-            }
+            Values::Variable(texts) => self.add_texts(texts, rows.clone()),
             Values::Ipc(array) => {
                 let own = copy_array_data(&array.slice(rows.start, rows.len()).to_data());
                 let own = make_array(without_shared_texts(own)?);
@@ -233,32 +223,83 @@ impl Column {
         Ok(self.fixed.len() + self.texts.len() - before)
     }
 
-    fn decode(&mut self, layout: Layout, bytes: &mut &[u8], rows: usize) -> Result<()> {
+    fn add_texts(&mut self, texts: &BinaryViewArray, rows: Range<usize>) {
+        self.fixed.reserve(rows.len() * LENGTH_BYTES);
+        let views: &[u128] = texts.views();
+        for row in rows {
+            let view = if texts.is_valid(row) { views[row] } else { 0 };
+            let [a, b, c, d, inline @ ..] = view.to_le_bytes();
+            let length = u32::from_le_bytes([a, b, c, d]) as usize;
+            self.fixed.extend_from_slice(&[a, b, c, d]);
+            if length <= INLINE_BYTES {
+                // A copy of a constant size needs no call.
+                let end = self.texts.len() + length;
+                self.texts.extend_from_slice(&inline);
+                self.texts.truncate(end);
+            } else {
+                self.texts.extend_from_slice(texts.value(row));
+            }
+        }
+    }
+
+    /// Appends a column of numbers or texts.
+    fn encode(&self, rows: usize, out: &mut Vec<u8>) -> Result<()> {
+        let (values, nulls) = (self.fixed.as_slice(), self.nulls.as_slice());
+        let width = values.len() / rows;
+        let stored_width = narrow::needed_width(values, width);
+        let head = u8::try_from(stored_width).map_err(|_| damaged())?;
+        out.push(head | nulls.map_or(0, |_| HAS_NULLS));
+        out.extend_from_slice(nulls.unwrap_or_default());
+
+        if stored_width == width {
+            out.extend_from_slice(values);
+        } else {
+            let start = out.len();
+            out.resize(start + rows * stored_width, 0);
+            let stored = &mut out[start..];
+            narrow::convert((values, width), (stored, stored_width)).ok_or_else(damaged)?;
+        }
+        out.extend_from_slice(&self.texts);
+        Ok(())
+    }
+
+    /// Returns how many bytes it has added.
+    fn decode(&mut self, layout: Layout, bytes: &mut &[u8], rows: usize) -> Result<usize> {
         let width = match layout {
             Layout::Fixed { width } => width,
             Layout::Variable => LENGTH_BYTES,
             Layout::Ipc => {
-                let size = lengths(take(bytes, LENGTH_BYTES)?).sum();
+                let size: usize = lengths(take(bytes, LENGTH_BYTES)?).sum();
                 let batch = ipc::decode(take(bytes, size)?.to_vec())?;
                 self.arrays
                     .push(batch.columns().first().ok_or_else(damaged)?.clone());
-                return Ok(());
+                return Ok(size);
             }
         };
-        if take(bytes, 1)? == [0] {
+        let head = take(bytes, 1)?[0];
+        if head & HAS_NULLS == 0 {
             self.nulls.append_n_non_nulls(rows);
         } else {
             let bitmap = BooleanBuffer::new(take(bytes, rows.div_ceil(8))?.into(), 0, rows);
             self.nulls.append_buffer(&NullBuffer::new(bitmap));
         }
 
-        let fixed = take(bytes, rows * width)?;
-        self.fixed.extend_from_slice(fixed);
-        if matches!(layout, Layout::Variable) {
-            self.texts
-                .extend_from_slice(take(bytes, lengths(fixed).sum())?);
+        let (start, stored_width) = (self.fixed.len(), usize::from(head & !HAS_NULLS));
+        let stored = take(bytes, rows * stored_width)?;
+        if stored_width == width {
+            self.fixed.extend_from_slice(stored);
+        } else {
+            self.fixed.extend_zeros(rows * width);
+            let values = &mut self.fixed.as_slice_mut()[start..];
+            narrow::convert((stored, stored_width), (values, width)).ok_or_else(damaged)?;
         }
-        Ok(())
+
+        let text_bytes: usize = match layout {
+            Layout::Variable => lengths(&self.fixed.as_slice()[start..]).sum(),
+            Layout::Fixed { .. } | Layout::Ipc => 0,
+        };
+        self.texts.extend_from_slice(take(bytes, text_bytes)?);
+        Ok(rows * width + text_bytes)
     }
 
     fn into_array(mut self, data_type: &DataType, rows: usize) -> Result<ArrayRef> {

@@ -8,6 +8,7 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::Result;
 use vivat_engine::SegmentCompression;
+use vivat_engine::segment::compress_lz4;
 
 use super::columns::{Columns, counted};
 use super::{FRAME_ROWS, damaged};
@@ -38,7 +39,7 @@ pub(super) fn encode(
         {
             None
         }
-        SegmentCompression::Lz4 => Some((LZ4, lz4_flex::compress(plain))),
+        SegmentCompression::Lz4 => compress_lz4(plain).map(|stored| (LZ4, stored)),
         SegmentCompression::Zstd => Some((ZSTD, zstd::bulk::compress(plain, 1)?)),
     };
     match packed {

@@ -17,6 +17,7 @@ mod columns;
 mod fetch;
 mod frame;
 mod index;
+mod narrow;
 mod read;
 mod write;
 

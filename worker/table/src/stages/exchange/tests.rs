@@ -21,7 +21,9 @@ const TYPES: &str = "
         t, arrow_cast(t, 'LargeUtf8') c9, v, arrow_cast(t, 'Binary') c10,
         arrow_cast(arrow_cast(t, 'Binary'), 'BinaryView') c11,
         arrow_cast(t, 'Dictionary(Int32, Utf8)') c12,
-        case when n > 5 then [v, null] end c13, named_struct('a', n, 'b', v) c14
+        case when n > 5 then [v, null] end c13, named_struct('a', n, 'b', v) c14,
+        -n * id c15, (id - 1500)::decimal(20, 9) c16, n::decimal(50, 2) c17,
+        repeat('x', id % 300) c18
     from (select id, n, arrow_cast(repeat('é', n % 20), 'Utf8') t,
             arrow_cast(repeat('é', n % 20), 'Utf8View') v
         from (select value as id, nullif(value % 101, 3) n from range(3000)))";
@@ -78,6 +80,20 @@ async fn partitions_have_each_row_once_and_unchanged() {
             assert_equal(&concat_batches(&schema, &found).unwrap(), &rows);
         }
     }
+}
+
+#[tokio::test]
+async fn small_numbers_take_few_bytes_without_compression() {
+    let query = "select -value, value::decimal(15, 2) price, 'a' from range(1000)";
+    let frame = SessionContext::new().sql(query).await.unwrap();
+    let batches = frame.collect().await.unwrap();
+    let (mut bytes, how) = (Vec::new(), (SegmentCompression::None, 1 << 30));
+    let mut writer = Writer::new(&mut bytes, batches[0].schema(), (Divider::None, None), how);
+    for batch in batches {
+        writer.write(batch).unwrap();
+    }
+    writer.finish().unwrap();
+    assert_eq!(bytes.len() / 1_000, 2 + 4 + 1 + 1);
 }
 
 fn assert_equal(found: &RecordBatch, expected: &RecordBatch) {

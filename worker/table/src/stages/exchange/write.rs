@@ -24,8 +24,8 @@ use crate::stages::ranges::Boundaries;
 const FRAME_BYTES: usize = 256 << 10;
 /// A section waits in this fraction of the task's memory.
 const MEMORY_DIVISOR: usize = 8;
-/// The size of a run at least and at most. The index has an entry for each.
-const RUN_BYTES: (usize, usize) = (4 << 10, 256 << 10);
+/// The size of a run at least and at most, with its open frame. The index has an entry for each.
+const RUN_BYTES: (usize, usize) = (4 << 10, 512 << 10);
 
 /// Chooses the partition of each row.
 pub(crate) enum Divider {
