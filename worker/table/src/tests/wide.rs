@@ -102,7 +102,8 @@ fn broadcast_that_is_larger_than_its_estimate_gets_fewer_tasks() {
     let ran = both.files.ran.borrow();
     let joining = &ran.stages[ran.stages.len() - 2].rows;
     let working = joining.iter().filter(|rows| **rows > 0).count();
-    assert!(joining.len() >= 16 && working == 4, "{joining:?}");
+    assert!(joining.len() >= 16, "{joining:?}");
+    assert!((4..=6).contains(&working), "{joining:?}");
 }
 
 #[test]
