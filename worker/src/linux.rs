@@ -3,13 +3,15 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::num::NonZeroU64;
+use std::ops::Range;
 use std::path::Path;
 
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{Advice, Mode, OFlags, fadvise};
 use rustix::system::sysinfo;
 use vivat_proto::v1::MachineLoad;
 
-use crate::usage::{CommandUsage, ThreadUsage};
+use crate::usage::{CommandUsage, ThreadReads, ThreadUsage};
 
 /// With this niceness a slot gets about a tenth of the time of a normal thread when both want to
 /// run.
@@ -18,6 +20,8 @@ const TASK_NICENESS: i32 = 10;
 const POLLING_FUNCTIONS: [&str; 4] = ["futex", "poll", "select", "nanosleep"];
 /// A command with more processes is not measured.
 const PROCESSES_MAX: usize = 256;
+/// The kernel cuts advice to the size of the device's read-ahead, which is this by default.
+const ADVICE_BYTES: usize = 128 * 1024;
 
 thread_local! {
     static THREAD_ID: u32 = rustix::thread::gettid().as_raw_nonzero().get().cast_unsigned();
@@ -77,6 +81,27 @@ pub(crate) fn yield_to_others() {
 pub(crate) fn create_unnamed(directory: &Path) -> io::Result<File> {
     let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
     Ok(rustix::fs::open(directory, flags, Mode::RUSR | Mode::WUSR)?.into())
+}
+
+/// Asks the kernel to begin reading a range of a file into its cache.
+pub(crate) fn read_ahead(file: &File, range: Range<u64>) {
+    let bytes = NonZeroU64::new(ADVICE_BYTES as u64);
+    for offset in range.step_by(ADVICE_BYTES) {
+        fadvise(file, offset, bytes, Advice::WillNeed).ok();
+    }
+}
+
+/// Returns what the calling thread has read, if the kernel counts it.
+pub(crate) fn own_reads() -> Option<ThreadReads> {
+    let counters = fs::read_to_string("/proc/thread-self/io").ok()?;
+    let bytes = |name: &str| {
+        let number = counters.lines().find_map(|line| line.strip_prefix(name))?;
+        number.trim().parse::<u64>().ok()
+    };
+    Some(ThreadReads {
+        returned_bytes: bytes("rchar:")?,
+        disk_bytes: bytes("read_bytes:")?,
+    })
 }
 
 /// Returns the system's number of the calling thread.

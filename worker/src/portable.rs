@@ -2,9 +2,10 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
-use crate::usage::{CommandUsage, ThreadUsage};
+use crate::usage::{CommandUsage, ThreadReads, ThreadUsage};
 
 /// The assumed memory of the machine.
 const MEMORY_BYTES: u64 = 8 * 1024 * 1024 * 1024;
@@ -33,6 +34,14 @@ pub fn is_memory_limited() -> bool {
 /// Returns an error, because a file needs a name here.
 pub(crate) fn create_unnamed(_: &Path) -> io::Result<File> {
     Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Does nothing, because there is no portable way to ask for it.
+pub(crate) fn read_ahead(_: &File, _: Range<u64>) {}
+
+/// Returns nothing, because there is no portable way to find out.
+pub(crate) fn own_reads() -> Option<ThreadReads> {
+    None
 }
 
 /// Returns 0, because threads are not measured here.

@@ -11,6 +11,15 @@ pub(crate) struct ThreadUsage {
     pub(crate) is_in_io: bool,
 }
 
+/// What a thread has read since its start.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ThreadReads {
+    /// Bytes that its calls have returned, from the cache or not.
+    pub(crate) returned_bytes: u64,
+    /// Bytes that the kernel has fetched from storage for it.
+    pub(crate) disk_bytes: u64,
+}
+
 /// The processes below a supervisor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct CommandUsage {

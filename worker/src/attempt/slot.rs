@@ -16,6 +16,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::JobId;
 
 use crate::dir::WorkerDir;
+use crate::usage::ThreadReads;
 
 /// Room for one attempt at a time.
 #[derive(Debug)]
@@ -48,6 +49,8 @@ impl Slot {
 pub(crate) struct SlotCache {
     /// The input file of the last map.
     pub(crate) file: KeptFile,
+    /// What the slot's thread had read when its last large map began.
+    pub(crate) reads: Mutex<Option<ThreadReads>>,
     /// The job that the slot's scratch directory was last created for.
     scratch_of: Mutex<Option<JobId>>,
 }
@@ -56,6 +59,7 @@ impl SlotCache {
     /// Drops everything. Call it on the slot's thread, which keeps the engine's memory.
     pub(crate) fn clear(&self) {
         self.file.close();
+        *self.reads.lock() = None;
         vivat_engine::free_spare_memory();
         self.replace_job(None);
     }

@@ -1,11 +1,12 @@
 //! Puts attempts into slots, and frees the slots again.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use vivat_shared::ids::{AttemptId, TaskKind};
 
-use super::{Entry, Held, Phase, SlotKind, StartedAttempt};
+use super::{Entry, Grant, Held, Phase, SlotKind, StartedAttempt};
 
 /// Code that has not stopped this long after the order to stop is considered stuck.
 pub(super) const STUCK_AFTER: Duration = Duration::from_secs(10);
@@ -76,6 +77,14 @@ impl Held {
             SlotKind::Task => self.ready.get(self.next_place()?).copied(),
             SlotKind::Spare => self.next_short(),
         }
+    }
+
+    /// Returns the attempt that a slot which has just begun one will probably run next. Each of the
+    /// other slots takes one before it.
+    pub(crate) fn upcoming(&self) -> Option<Arc<Grant>> {
+        let attempt = self.ready.get(self.slots.saturating_sub(1) as usize)?;
+        let entry = self.entries.get(attempt).filter(|entry| is_ready(entry))?;
+        Some(entry.grant.clone())
     }
 
     /// Returns the place in the queue of the attempt that an ordinary slot can start now.

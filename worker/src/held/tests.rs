@@ -122,6 +122,17 @@ fn log_of_an_attempt_is_found_only_while_it_runs() {
 }
 
 #[test]
+fn each_slot_expects_another_of_the_waiting_attempts() {
+    let mut held = Held::new(3);
+    held.take_in(maps(0..5));
+    for expected in [Some(3), Some(4), None] {
+        held.next(SlotKind::Task).unwrap();
+        let upcoming = held.upcoming().map(|grant| grant.attempt.task.index);
+        assert_eq!(upcoming, expected);
+    }
+}
+
+#[test]
 fn attempt_that_is_granted_again_runs_once() {
     let mut held = Held::new(2);
     held.take_in(maps(0..1));

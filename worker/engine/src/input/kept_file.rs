@@ -81,6 +81,13 @@ impl KeptFile {
         });
     }
 
+    /// Returns the open file, if it was kept for this path.
+    pub fn get(&self, path: &str) -> Option<Arc<File>> {
+        let kept = self.lock();
+        let kept = kept.as_ref().filter(|kept| kept.path == path)?;
+        Some(Arc::clone(&kept.file))
+    }
+
     /// Closes the file that is kept.
     pub fn close(&self) {
         *self.lock() = None;

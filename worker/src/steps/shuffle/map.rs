@@ -15,6 +15,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::size_code::SizeCode;
 
+use super::read_ahead;
 use crate::attempt::broadcast::round_inputs;
 use crate::attempt::opener::Opener;
 use crate::attempt::programs::{BuiltProgram, reading_of};
@@ -58,6 +59,7 @@ pub(crate) fn run(attempt: &Attempt<'_>, input: &MapInput<'_>) -> Result<Outcome
         .map_scratch(dir, attempt.id.job())
         .map_err(attempt.disk_fault("a spill"))?;
     let times = Times::start(dir.threads());
+    read_ahead::next_split(attempt, input.file, input.range);
     let mapped = program.executable.map(&mut MapTask {
         file: input.file,
         combined: input.combined,

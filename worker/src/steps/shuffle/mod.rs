@@ -5,4 +5,5 @@
 pub(crate) mod close;
 pub(crate) mod map;
 pub(crate) mod plan;
+mod read_ahead;
 pub(crate) mod reduce;
