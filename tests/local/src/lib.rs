@@ -420,11 +420,7 @@ impl<'j> Job<'j> {
                 SegmentFile::open(path).map_err(|source| EngineError::Segment { map, source })?;
             if let Some((offset, bytes)) = file.partition_range(partition) {
                 let path = path.clone();
-                let data = SegmentData::File {
-                    path,
-                    offset,
-                    bytes,
-                };
+                let data = SegmentData::in_file(path, offset, bytes);
                 sources.push(SegmentSource { map, data });
             }
         }

@@ -226,7 +226,8 @@ struct Passes {
     bytes: u64,
 }
 
-/// Merges neighbouring runs until one merge can read all that are left.
+/// Merges neighbouring runs until one merge can read all that are left. A pass merges no more
+/// runs than it must, so one run too many does not rewrite the whole partition.
 fn merge_in_passes(task: &mut ReduceTask<'_>) -> Result<(Vec<Run>, Passes), EngineError> {
     let mut passes = Passes::default();
     let mut runs: Vec<Run> = task.sources.drain(..).map(Run::from_source).collect();
@@ -235,10 +236,14 @@ fn merge_in_passes(task: &mut ReduceTask<'_>) -> Result<(Vec<Run>, Passes), Engi
         if group_len(sizes(), task.memory_bytes) == runs.len() {
             return Ok((runs, passes));
         }
+        // The last merge can read this many runs, whichever they are.
+        let largest_bytes = sizes().max().unwrap_or(0);
+        let width = group_len(std::iter::repeat(largest_bytes), task.memory_bytes);
         let mut merged = Vec::new();
         while !runs.is_empty() {
             let sizes = runs.iter().map(|run| run.reader_bytes);
-            let behind = runs.split_off(group_len(sizes, task.memory_bytes));
+            let excess = (merged.len() + runs.len()).saturating_sub(width);
+            let behind = runs.split_off(group_len(sizes, task.memory_bytes).min(excess + 1));
             if runs.len() == 1 {
                 merged.append(&mut runs);
             } else {

@@ -5,9 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -104,6 +102,8 @@ pub enum SegmentData {
         offset: u64,
         /// Length in bytes.
         bytes: u64,
+        /// See [`FileRange::reader_bytes`].
+        reader_bytes: usize,
     },
     /// In memory.
     Memory(Arc<[u8]>),
@@ -118,6 +118,7 @@ impl fmt::Debug for SegmentData {
                 path,
                 offset,
                 bytes,
+                ..
             } => write!(f, "File({}, {offset}+{bytes})", path.display()),
             Self::Memory(bytes) => write!(f, "Memory({} bytes)", bytes.len()),
             Self::Stream(_) => f.write_str("Stream"),
@@ -126,19 +127,23 @@ impl fmt::Debug for SegmentData {
 }
 
 impl SegmentData {
+    /// Measures a run in a file. If the file cannot be opened, the reduce reports that.
+    #[must_use]
+    pub fn in_file(path: PathBuf, offset: u64, bytes: u64) -> Self {
+        let run = FileRange::open(&path, offset, bytes);
+        let reader_bytes = run.map_or(0, |run| run.reader_bytes());
+        Self::File {
+            path,
+            offset,
+            bytes,
+            reader_bytes,
+        }
+    }
+
     /// Returns the memory that reading it takes, as far as that is known in advance.
     pub(crate) fn reader_bytes(&self) -> usize {
         match self {
-            Self::File {
-                path,
-                offset,
-                bytes,
-            } => File::open(path).map_or(0, |file| {
-                reader_bytes(*bytes, |at, buffer| {
-                    file.read_exact_at(buffer, offset.saturating_add(at))
-                        .is_ok()
-                })
-            }),
+            Self::File { reader_bytes, .. } => *reader_bytes,
             Self::Memory(run) => reader_bytes(run.len() as u64, |at, buffer| {
                 let at = usize::try_from(at).unwrap_or(usize::MAX);
                 let bytes = run.get(at..).and_then(|rest| rest.get(..buffer.len()));
@@ -154,6 +159,7 @@ impl SegmentData {
                 path,
                 offset,
                 bytes,
+                ..
             } => Box::new(FileRange::open(&path, offset, bytes)?),
             Self::Memory(bytes) => Box::new(io::Cursor::new(bytes)),
             Self::Stream(reader) => reader,

@@ -137,11 +137,7 @@ fn twenty_times_the_memory_goes_through_and_the_memory_is_kept_to() {
         let (offset, bytes) = range.unwrap();
         let sources = (0..20).map(|map| SegmentSource {
             map,
-            data: SegmentData::File {
-                path: path.clone(),
-                offset,
-                bytes,
-            },
+            data: SegmentData::in_file(path.clone(), offset, bytes),
         });
         let sources: Vec<_> = sources.collect();
         PEAK.reset_peak_usage();

@@ -137,6 +137,18 @@ fn hundreds_of_sources_are_merged_in_passes_in_their_order() {
 }
 
 #[test]
+fn passes_rewrite_only_the_sources_that_one_merge_has_no_room_for() {
+    // Its memory is enough for 16 sources, and each source has two records.
+    let bench = Bench::new(b"");
+    for (count, rewritten) in [(17, 2), (31, 16), (32, 18)] {
+        let sources = many_sources(&bench, count);
+        let (_, report) = bench.reduce(&PLAIN, 0, sources).unwrap();
+        let records = report.counters[counters::REDUCE_SPILLED_RECORDS];
+        assert_eq!(records, 2 * rewritten, "{count} sources");
+    }
+}
+
+#[test]
 fn a_damaged_source_is_named_by_its_map_directly_and_in_a_pass() {
     let bench = Bench::new(b"");
     for count in [3, 100] {
@@ -153,11 +165,7 @@ fn a_damaged_source_is_named_by_its_map_directly_and_in_a_pass() {
     }
     let mut sources = many_sources(&bench, 2);
     let path = bench.path("nowhere");
-    let data = SegmentData::File {
-        path,
-        offset: 0,
-        bytes: 9,
-    };
+    let data = SegmentData::in_file(path, 0, 9);
     sources[1] = SegmentSource { map: 1, data };
     let error = bench.reduce(&PLAIN, 0, sources).unwrap_err();
     assert!(

@@ -16,7 +16,8 @@ use vivat_shared::attempt::{Counters, counters};
 
 pub(crate) use memory::{Pool, Share};
 
-/// Where the segment of one map task is stored.
+/// Where the segment of one map task is stored. For a file, `reader_bytes` is the memory that a
+/// merge needs for it. It is measured on arrival, because the file may leave the cache later.
 #[derive(Clone)]
 pub(crate) enum Piece {
     /// The map wrote nothing for this partition.
@@ -26,11 +27,16 @@ pub(crate) enum Piece {
         path: PathBuf,
         offset: u64,
         bytes: u64,
+        reader_bytes: usize,
     },
     /// Fetched into memory.
     Memory(Arc<[u8]>),
     /// Fetched into a file of its own.
-    Scratch { path: PathBuf, bytes: u64 },
+    Scratch {
+        path: PathBuf,
+        bytes: u64,
+        reader_bytes: usize,
+    },
 }
 
 impl fmt::Debug for Piece {
@@ -39,7 +45,7 @@ impl fmt::Debug for Piece {
             Self::Empty => f.write_str("Empty"),
             Self::Local { path, bytes, .. } => write!(f, "Local({}, {bytes})", path.display()),
             Self::Memory(data) => write!(f, "Memory({})", data.len()),
-            Self::Scratch { path, bytes } => write!(f, "Scratch({}, {bytes})", path.display()),
+            Self::Scratch { path, bytes, .. } => write!(f, "Scratch({}, {bytes})", path.display()),
         }
     }
 }
@@ -60,16 +66,23 @@ impl Piece {
                 path,
                 offset,
                 bytes,
+                reader_bytes,
             } => Some(SegmentData::File {
                 path: path.clone(),
                 offset: *offset,
                 bytes: *bytes,
+                reader_bytes: *reader_bytes,
             }),
             Self::Memory(data) => Some(SegmentData::Memory(data.clone())),
-            Self::Scratch { path, bytes } => Some(SegmentData::File {
+            Self::Scratch {
+                path,
+                bytes,
+                reader_bytes,
+            } => Some(SegmentData::File {
                 path: path.clone(),
                 offset: 0,
                 bytes: *bytes,
+                reader_bytes: *reader_bytes,
             }),
         }
     }

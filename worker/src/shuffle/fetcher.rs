@@ -311,6 +311,7 @@ fn local(dir: &WorkerDir, map: AttemptId, partition: u32) -> Result<Piece, Failu
                 path,
                 offset: run.offset(),
                 bytes: run.left_bytes(),
+                reader_bytes: run.reader_bytes(),
             });
         }
         Err(error) => error,

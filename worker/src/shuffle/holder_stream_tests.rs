@@ -126,6 +126,7 @@ async fn what_does_not_fit_in_memory_lands_in_files_and_what_is_missing_is_gone(
     };
     assert_eq!(path.parent(), Some(scratch.as_path()));
     assert!(check(piece, 1).is_ok() && check(piece, 0).is_err());
+    assert!(matches!(piece, Piece::Scratch { reader_bytes, .. } if *reader_bytes > 0));
 }
 
 #[tokio::test]

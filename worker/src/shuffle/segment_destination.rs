@@ -63,8 +63,9 @@ pub(super) fn check(piece: &Piece, partition: u32) -> Result<(), SegmentError> {
             path,
             offset,
             bytes,
+            ..
         } => check_file(path, *offset, *bytes, partition),
-        Piece::Scratch { path, bytes } => check_file(path, 0, *bytes, partition),
+        Piece::Scratch { path, bytes, .. } => check_file(path, 0, *bytes, partition),
     }
 }
 
@@ -141,9 +142,14 @@ impl Incoming {
             Storage::Memory(bytes) => Piece::Memory(bytes.into()),
             Storage::File { path, mut file } => {
                 file.flush().await?;
+                let (written, bytes) = (path.clone(), self.expected_bytes);
+                let measure =
+                    move || FileRange::open(&written, 0, bytes).map(|run| run.reader_bytes());
+                let reader_bytes = Threads::Own.run(measure).await??;
                 Piece::Scratch {
                     path,
-                    bytes: self.expected_bytes,
+                    bytes,
+                    reader_bytes,
                 }
             }
         })

@@ -112,11 +112,7 @@ impl Bench {
                 let path = self.segment(map);
                 let file = SegmentFile::open(&path).expect("the segment is whole");
                 if let Some((offset, bytes)) = file.partition_range(partition) {
-                    let data = SegmentData::File {
-                        path,
-                        offset,
-                        bytes,
-                    };
+                    let data = SegmentData::in_file(path, offset, bytes);
                     sources.push(SegmentSource { map, data });
                 }
             }

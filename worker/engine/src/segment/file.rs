@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::block::{u32_at, u64_at};
 use super::error::{Damage, SegmentError};
 use super::reader::{SegmentReader, truncated};
+use super::scan::reader_bytes;
 use super::writer::{IndexEntry, header};
 use super::{
     FOOTER_BYTES, FOOTER_MAGIC, FORMAT_VERSION, HEADER_BYTES, HEADER_MAGIC, INDEX_ENTRY_BYTES,
@@ -260,6 +261,15 @@ impl FileRange {
     #[must_use]
     pub fn left_bytes(&self) -> u64 {
         self.end - self.at
+    }
+
+    /// Returns the memory that reading the rest as a run takes. Call it while the file is in the
+    /// kernel's cache: it reads the header of each block, and would wait for the disk at each.
+    #[must_use]
+    pub fn reader_bytes(&self) -> usize {
+        reader_bytes(self.left_bytes(), |at, buffer| {
+            self.file.read_exact_at(buffer, self.at + at).is_ok()
+        })
     }
 
     /// Passes over this many bytes, or over all that are left.

@@ -4,6 +4,7 @@
 //! its header and stored bytes are checked. Beyond the usual size of a block, memory is allocated
 //! only for bytes that have arrived.
 
+use std::hint::black_box;
 use std::io::{self, Read};
 use std::ops::Range;
 
@@ -11,6 +12,10 @@ use super::BLOCK_RAW_BYTES;
 use super::block::{BLOCK_HEADER_BYTES, BlockHeader, BlockKind, check, take_length, u64_at};
 use super::error::{Damage, SegmentError};
 use super::packing::Unpacker;
+
+/// How many bytes of a block are loaded into the processor's cache at a time.
+const PREFETCH_BYTES: usize = 1024;
+const CACHE_LINE_BYTES: usize = 64;
 
 /// Streams the records of one run in order.
 #[derive(Debug)]
@@ -23,6 +28,8 @@ pub struct SegmentReader<R> {
     block_bytes: usize,
     block_records: u32,
     at: usize,
+    /// The block was prefetched up to here.
+    prefetched: usize,
     key: Range<usize>,
     value: Range<usize>,
     records: u64,
@@ -43,6 +50,7 @@ impl<R: Read> SegmentReader<R> {
             block_bytes: 0,
             block_records: 0,
             at: 0,
+            prefetched: 0,
             key: 0..0,
             value: 0..0,
             records: 0,
@@ -93,7 +101,20 @@ impl<R: Read> SegmentReader<R> {
                 field: "record count",
             }));
         }
+        if self.at > self.prefetched {
+            self.prefetch();
+        }
         Ok(true)
+    }
+
+    /// Loads the next records into the processor's cache. The blocks of a hundred runs do not fit
+    /// there, so a merge would wait for the memory at each record. In this short loop the processor
+    /// waits for many lines at once.
+    fn prefetch(&mut self) {
+        self.prefetched = self.block_bytes.min(self.at + PREFETCH_BYTES);
+        let ahead = &self.block[self.at..self.prefetched];
+        let lines = ahead.iter().step_by(CACHE_LINE_BYTES);
+        black_box(lines.fold(0_u8, |sum, byte| sum ^ byte));
     }
 
     /// Returns the key of the current record.
@@ -193,6 +214,7 @@ impl<R: Read> SegmentReader<R> {
         self.block_bytes = header.raw_bytes as usize;
         self.block_records = header.records;
         self.at = 0;
+        self.prefetched = 0;
         self.count(header);
         Ok(())
     }
