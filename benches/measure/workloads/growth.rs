@@ -4,16 +4,21 @@
 //! whole life. The figures go to a table beside the documents, where they replace those of the same
 //! program and size, and a plot shows the whole table. So programs and sizes can be measured one at
 //! a time.
+//!
+//! A sort reads and writes all its bytes, and a large input may not stay in the cache. So its
+//! growth is printed beside that of a plain copy with fsync.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::time::Duration;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use super::inputs::Inputs;
 use super::rows::Row;
 use super::{assert_room, cluster, remove, row, worker_peaks};
 use crate::client::Client;
-use crate::figures::Times;
+use crate::figures::{Times, ratio_goal};
 use crate::harness::Cluster;
 use crate::options::Options;
 use crate::plot::{Panel, Points, svg};
@@ -21,7 +26,10 @@ use crate::scale::is_tiny;
 
 const PROGRAMS: [&str; 3] = ["word-count", "group-by", "sort"];
 /// Sizes of the input in bytes, if the command line names none.
-const SIZES: [u64; 2] = [256 << 20, 2560 << 20];
+const SIZES: [u64; 2] = [512 << 20, 5 << 30];
+/// The larger sort may take this many times as long as the smaller, or grow as much as a copy.
+const SORT_GROWTH_MAX: f64 = 13.0;
+const COPY_BUFFER_BYTES: usize = 1 << 20;
 /// The share of the input's size that a sort needs on disk: for the input, the output, and the
 /// segments, which are compressed to a fifth and of which half are fetched.
 const SORT_DISK_PERCENT: u64 = 235;
@@ -33,6 +41,15 @@ const HEADER: &str = "program\tMiB\tseconds\tpeak MiB of the workers";
 
 /// Seconds and peak memory in MiB, by program and MiB of input.
 type Table = BTreeMap<(String, u64), (f64, u64)>;
+
+/// The figures of one program at one size. Times are medians.
+struct Point {
+    took: Duration,
+    /// The time of a plain copy of the input. It is measured only beside a sort.
+    copy_took: Option<Duration>,
+    /// The peak memory of both workers.
+    peak_kib: u64,
+}
 
 /// Measures the named programs, or all, and updates table and plot.
 pub fn run(options: &Options) {
@@ -48,11 +65,16 @@ pub fn run(options: &Options) {
         if !names.is_empty() && !names.contains(&name) {
             continue;
         }
+        let mut points = Vec::new();
         for &bytes in &sizes {
-            let (took, peak_kib) = measure(&row(name), bytes, options.runs());
-            let figures = (took.as_secs_f64(), peak_kib / 1024);
+            let point = measure(&row(name), bytes, options.runs());
+            let figures = (point.took.as_secs_f64(), point.peak_kib / 1024);
             println!("{}", line(name, bytes >> 20, figures));
             table.insert((name.to_owned(), bytes >> 20), figures);
+            points.push(point);
+        }
+        if let [small, large] = &points[..] {
+            print_growth(small, large);
         }
     }
     let (text, plot) = render(&table);
@@ -63,18 +85,64 @@ pub fn run(options: &Options) {
     }
 }
 
-/// Returns the median time, and the peak memory of both workers.
-fn measure(row: &Row, bytes: u64, runs: usize) -> (Duration, u64) {
+fn print_growth(small: &Point, large: &Point) {
+    let growth = large.took.div_duration_f64(small.took);
+    println!("  ten times the input takes {growth:.1} times as long");
+    let (Some(short), Some(long)) = (small.copy_took, large.copy_took) else {
+        return;
+    };
+    let copy_growth = long.div_duration_f64(short);
+    println!("  a plain copy with fsync: {short:.2?} and {long:.2?}, {copy_growth:.1} times");
+    let goal = SORT_GROWTH_MAX.max((copy_growth * 10.0).floor() / 10.0);
+    ratio_goal("the sort's growth", growth, goal);
+}
+
+fn measure(row: &Row, bytes: u64, runs: usize) -> Point {
     let mut cluster = cluster(&[]);
-    let percent = match row.program == "sort" {
+    let is_sort = row.program == "sort";
+    let percent = match is_sort {
         true => SORT_DISK_PERCENT,
         false => DISK_PERCENT,
     };
     assert_room(&cluster, bytes / 100 * percent);
     let inputs = Inputs::make(&cluster, row, bytes);
-    let times = (0..runs).map(|_| run_once(row, &cluster, &inputs));
-    let median = Times::new(times.collect()).at(50);
-    (median, worker_peaks(&mut cluster).iter().sum())
+    // Otherwise the kernel would write the input to the disk during the first run.
+    for input in &inputs.formed {
+        let synced = File::open(input).and_then(|file| file.sync_all());
+        synced.expect("the input can be synced");
+    }
+
+    // In turn, so that a slow minute of the disk hits both.
+    let (mut times, mut copy_times) = (Vec::new(), Vec::new());
+    for _ in 0..runs {
+        times.push(run_once(row, &cluster, &inputs));
+        if is_sort {
+            let output = cluster.path("copy");
+            copy_times.push(copy(&inputs.formed, &output).expect("the input can be copied"));
+            remove(&output);
+        }
+    }
+    Point {
+        took: Times::new(times).at(50),
+        copy_took: is_sort.then(|| Times::new(copy_times).at(50)),
+        peak_kib: worker_peaks(&mut cluster).iter().sum(),
+    }
+}
+
+/// Returns how long it takes to copy files into one and to sync that. It does not use `io::copy`,
+/// with which some file systems share the blocks and write nothing.
+fn copy(inputs: &[PathBuf], output: &Path) -> io::Result<Duration> {
+    let began = Instant::now();
+    let mut output = File::create(output)?;
+    let mut buffer = vec![0; COPY_BUFFER_BYTES];
+    for input in inputs {
+        let mut input = File::open(input)?;
+        while let bytes @ 1.. = input.read(&mut buffer)? {
+            output.write_all(&buffer[..bytes])?;
+        }
+    }
+    output.sync_all()?;
+    Ok(began.elapsed())
 }
 
 /// Runs the row's program on a cluster, and removes the output.
