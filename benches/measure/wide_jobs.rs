@@ -58,7 +58,7 @@ pub fn run(options: &Options) {
             assert!(narrow == wide, "the two plans of {job} wrote other records");
         }
     }
-    width::report(&sides);
+    width::report(&sides, [2.0, 4.0]);
 }
 
 /// Reads an output in a form that does not depend on the number of reducers, and deletes it.

@@ -82,14 +82,18 @@ impl Side {
     }
 }
 
-/// Prints the costs and the speed-ups beside their goals.
-pub fn report([narrow, wide]: &[Side; 2]) {
+/// Prints the costs and the speed-ups beside their goals, of which the caller has those for costs.
+pub fn report([narrow, wide]: &[Side; 2], [mean_cost_max, cost_max]: [f64; 2]) {
     let narrow = narrow.cpu();
     println!("processor seconds of the narrow plans: {}", listed(&narrow));
 
     let (cost, costs) = print_ratios("cost", &wide.cpu(), &narrow);
-    ratio_goal("the mean cost", cost, 2.0);
-    ratio_goal("each cost", costs.into_values().fold(0.0, f64::max), 4.0);
+    ratio_goal("the mean cost", cost, mean_cost_max);
+    ratio_goal(
+        "each cost",
+        costs.into_values().fold(0.0, f64::max),
+        cost_max,
+    );
 
     let (speed_up, speed_ups) = print_ratios("speed-up", &narrow, &medians(&wide.path));
     let lowest = speed_ups.into_values().fold(f64::MAX, f64::min);

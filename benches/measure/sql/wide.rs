@@ -9,6 +9,8 @@ use crate::figures::{medians, print_ratios, ratio_goal};
 use crate::width::{self, Side};
 
 const SPARK: &str = "pyspark-wide";
+/// The outline of a stage that writes sets of keys.
+const COLLECTS_KEYS: &str = "collect the keys of a join";
 
 pub(super) fn run(bench: &Bench, runs: usize, has_spark: bool) {
     let mut sides = width::start(&bench.binary, runs);
@@ -22,7 +24,7 @@ pub(super) fn run(bench: &Bench, runs: usize, has_spark: bool) {
     }
     assert!(bench.is_right("wide", "narrow"));
 
-    width::report(&sides);
+    width::report(&sides, [1.7, 3.0]);
     if has_spark {
         let what = "processor time beside Spark's";
         let (ratio, _) = print_ratios(what, &sides[1].cpu(), &medians(&spark));
@@ -57,8 +59,29 @@ fn ask(bench: &Bench, side: &mut Side, run: usize, query: &str) -> u64 {
     if run == 0 {
         println!("{query}, {}:", side.name);
         stages.iter().for_each(print_stage);
+        let cold_kib = cold_key_bytes(stages) >> 10;
+        println!("  with a cold cache, the tasks would read {cold_kib} KiB of stored keys");
     }
     stages.last().map_or(0, |stage| figure(stage, "rows"))
+}
+
+/// Returns how much of the stored sets of keys the tasks would read, if each had a new process.
+fn cold_key_bytes(stages: &[Value]) -> u64 {
+    let mut bytes = 0;
+    for sets in stages
+        .iter()
+        .filter(|stage| stage["operators"][0] == COLLECTS_KEYS)
+    {
+        for reader in stages {
+            if reader["reads"]
+                .as_array()
+                .is_some_and(|reads| reads.contains(&sets["number"]))
+            {
+                bytes += figure(reader, "tasks") * figure(sets, "bytes");
+            }
+        }
+    }
+    bytes
 }
 
 fn figure(stage: &Value, name: &str) -> u64 {

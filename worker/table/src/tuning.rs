@@ -34,6 +34,10 @@ const LARGE_BROADCAST_BYTES: u64 = 64 << 20;
 const LARGE_BROADCAST_PART: u64 = 8;
 /// A task that joins with a broadcast scans this many times the largest one.
 const PROBING_FACTOR: u64 = 16;
+/// The columns of a scan count as at least this part of its files, because they may be the largest.
+const COLUMNS_PART: u64 = 4;
+/// A scan of few columns keeps about this many tasks.
+const COLUMN_TASKS_MIN: u64 = 32;
 /// By how much partitions shrink after memory was short.
 const SHRINKING: u64 = 8;
 
@@ -77,6 +81,14 @@ pub(crate) struct PlanContext<'t> {
     /// The number of partitions, if the user has named one.
     pub(crate) partitions: Option<u32>,
     pub(crate) reasons: &'t [ReplanReason],
+}
+
+/// How many of its columns a scan of Parquet decodes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ScannedColumns {
+    pub(crate) file_bytes: u64,
+    pub(crate) used: u64,
+    pub(crate) stored: u64,
 }
 
 impl Tuning {
@@ -227,6 +239,17 @@ impl Tuning {
         }
     }
 
+    /// Returns how many tasks read this many parts of a scan of Parquet. Decoding a few columns of
+    /// a small part costs no more than starting a task and storing its output. So a task then gets
+    /// several parts.
+    pub(crate) fn column_tasks(&self, parts: u32, columns: ScannedColumns) -> u32 {
+        let used_bytes = (columns.file_bytes.saturating_mul(columns.used) / columns.stored.max(1))
+            .max(columns.file_bytes / COLUMNS_PART);
+        let useful = (used_bytes / (self.split_bytes / SPLIT_FACTOR).max(1)).max(COLUMN_TASKS_MIN);
+        let parts_per_task = (u64::from(parts) + useful / 2) / useful;
+        parts.div_ceil(u32::try_from(parts_per_task).unwrap_or(1).max(1))
+    }
+
     /// Returns how many tasks join this many parts of a scan with a broadcast. Each builds its hash
     /// table anew, so fewer tasks are faster. But other jobs wait for the end of a task, so it gets
     /// only enough parts to make that cost small.
@@ -282,6 +305,29 @@ mod tests {
             tuning.broadcast_bytes >> 20
         });
         assert_eq!(broadcast_mib, [64, 128, 384]);
+    }
+
+    #[test]
+    fn scan_of_few_columns_has_fewer_tasks_unless_it_is_small_or_large() {
+        let scans = [(1_024, 16), (1_024, 8), (1_024, 1), (128, 1), (4_096, 1)];
+        let tasks = scans.map(|(mib, used): (u64, u64)| {
+            let file_bytes = mib << 20;
+            let tuning = Tuning::new(PlanContext {
+                input_bytes: file_bytes,
+                split_bytes: 32 << 20,
+                memory_bytes: 2 << 30,
+                slots: 256,
+                partitions: None,
+                reasons: &[],
+            });
+            let columns = ScannedColumns {
+                file_bytes,
+                used,
+                stored: 16,
+            };
+            tuning.column_tasks(tuning.scan_tasks(file_bytes).try_into().unwrap(), columns)
+        });
+        assert_eq!(tasks, [256, 128, 64, 32, 256]);
     }
 
     #[test]

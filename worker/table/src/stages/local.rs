@@ -75,8 +75,7 @@ impl Local<'_> {
         {
             return merge.new_rows().await;
         }
-        let mut root = stage.root.clone();
-        self.read_keys(&mut root).await?;
+        let root = self.with_keys(stage).await?;
         let Share { partitions, reader } = self.share(&root).await?;
         let plan = if partitions.is_empty() {
             chained(&root.plan, Vec::new())

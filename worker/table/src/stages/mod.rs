@@ -22,6 +22,7 @@ mod sort;
 mod spilling_join;
 mod twins;
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -35,6 +36,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use self::buckets::Bucketing;
 use self::cut::Cutter;
+use self::keys::KeyCache;
+pub(crate) use self::keys::KeyLists;
 pub(crate) use self::local::Local;
 use self::merge::MergeStages;
 pub(crate) use self::merge::{MergeTask, Phase};
@@ -143,6 +146,8 @@ pub(crate) struct Stage {
     boundaries: Option<Node>,
     /// Several operators read it.
     is_shared: bool,
+    /// The columns for which its tasks write [`KeyLists`].
+    pub(crate) listed_keys: BTreeSet<usize>,
 }
 
 /// What the result of a statement is.
@@ -179,6 +184,7 @@ pub(crate) struct Stages {
     pub(crate) suspects: Suspects,
     /// Has the switches of the rules, and the last lines of `explain`.
     chooser: Chooser,
+    key_cache: KeyCache,
 }
 
 impl Stages {
@@ -255,6 +261,7 @@ impl Stages {
             has_samples: false,
             is_volatile: false,
             chooser: Chooser::default(),
+            key_cache: KeyCache::default(),
             suspects: script.suspects(),
         }
     }
@@ -334,6 +341,7 @@ impl Stages {
             has_samples: plan_inputs.tables.iter().any(|table| !table.is_complete),
             is_volatile,
             chooser: Chooser::from_state(&logical.state).finished(),
+            key_cache: KeyCache::default(),
             suspects: script.suspects(),
         })
     }
@@ -427,6 +435,7 @@ impl Stage {
             values: Vec::new(),
             boundaries: None,
             is_shared: false,
+            listed_keys: BTreeSet::new(),
         }
     }
 
@@ -448,10 +457,16 @@ impl Stage {
 
     pub(crate) fn tasks_max(&self, tuning: Tuning) -> u32 {
         let partitions = u32::try_from(self.root.partitions()).unwrap_or(u32::MAX);
+        // The samples of a sort have fewer columns than its rows, and need the same tasks for ties.
+        let is_of_sort = matches!(self.division, Division::Samples(_) | Division::Ranges(_));
+        let columns = self.root.scanned_columns().filter(|_| !is_of_sort);
+        let tasks = columns.map_or(partitions, |columns| {
+            tuning.column_tasks(partitions, columns)
+        });
         if self.root.probing().is_some() {
-            tuning.probing_tasks(partitions)
+            tasks.min(tuning.probing_tasks(partitions))
         } else {
-            partitions
+            tasks
         }
     }
 

@@ -3,6 +3,8 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
+use datafusion::datasource::physical_plan::ParquetSource;
+use datafusion::datasource::source::DataSourceExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::displayable;
 use vivat_shared::stage::StageInput;
@@ -10,6 +12,7 @@ use vivat_shared::stage::StageInput;
 use super::keys::KeyFilter;
 use super::{Phase, Plan};
 use crate::source::Scan;
+use crate::tuning::ScannedColumns;
 
 /// An operator in a stage.
 #[derive(Debug, Clone)]
@@ -154,6 +157,27 @@ impl Node {
     /// If it joins the splits of one scan with all of other stages' outputs, and no order of the
     /// splits is needed, returns the size of the scan, and those stages.
     pub(super) fn probing(&self) -> Option<(u64, Vec<u32>)> {
+        let (scan, broadcasts) = self.only_scan()?;
+        let bytes = Scan::from_plan(scan)?.bytes();
+        (!broadcasts.is_empty()).then_some((bytes, broadcasts))
+    }
+
+    /// Returns what it decodes, if a task may take any splits of one scan of Parquet.
+    pub(super) fn scanned_columns(&self) -> Option<ScannedColumns> {
+        let (scan, _) = self.only_scan()?;
+        let (config, _) = scan
+            .downcast_ref::<DataSourceExec>()?
+            .downcast_to_file_source::<ParquetSource>()?;
+        Some(ScannedColumns {
+            file_bytes: Scan::from_plan(scan)?.bytes(),
+            used: config.file_source().projection()?.column_indices().len() as u64,
+            stored: config.file_schema().fields().len() as u64,
+        })
+    }
+
+    /// If its partitions are those of one scan without an order, returns that scan, and the stages
+    /// that are broadcast to it.
+    fn only_scan(&self) -> Option<(&Plan, Vec<u32>)> {
         let (mut node, mut broadcasts) = (self, Vec::new());
         loop {
             node = match (node.role, &node.children[..]) {
@@ -165,10 +189,8 @@ impl Node {
                 _ => break,
             };
         }
-        let scan =
-            Scan::from_plan(&node.plan).filter(|_| matches!(node.role, Role::Scan { .. }))?;
         let is_free = node.plan.properties().output_ordering().is_none();
-        (is_free && !broadcasts.is_empty()).then(|| (scan.bytes(), broadcasts))
+        (is_free && matches!(node.role, Role::Scan { .. })).then_some((&node.plan, broadcasts))
     }
 
     /// Returns a copy whose scans do not count their rows once more.

@@ -36,7 +36,7 @@ use crate::plan::session;
 use crate::sink::{Layout, Pieces, Sink, TableLayout, TableSink, Unwritable};
 use crate::source::{Access, Refusal};
 use crate::stages::exchange::{Fetcher, Writer};
-use crate::stages::{Answer, Local, ONE_TASK, Parts, Phase, Stage, Stages};
+use crate::stages::{Answer, KeyLists, Local, ONE_TASK, Parts, Phase, Stage, Stages};
 use crate::task::runtime::{TaskRuntime, is_disk_full};
 use crate::tuning::MemoryStrategy;
 
@@ -213,8 +213,13 @@ impl Task<'_> {
         let batches = plan.execute(0, local.context.clone())?;
         let divider = local.divider(stage).await?;
         let mut writer = Writer::new(self.out.buffered(), plan.schema(), divider, how);
-        let rows = each_batch(batches, |batch| writer.write(batch)).await?;
-        writer.finish().map(|()| rows)
+        let mut keys = KeyLists::new(&stage.listed_keys, local.memory_bytes);
+        let rows = each_batch(batches, |batch| {
+            keys.add(&batch)?;
+            writer.write(batch)
+        })
+        .await?;
+        writer.finish_with(keys.finish()?).map(|()| rows)
     }
 
     /// Does the task's share of the job's removal. Returns how many old rows it has written again.

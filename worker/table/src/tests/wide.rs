@@ -180,6 +180,31 @@ fn keys_are_collected_once_and_filter_the_scan_of_many_tasks() {
     let ran = both.files.ran.borrow();
     let joined: u64 = ran.stages[3].rows.iter().sum();
     assert!(ran.tasks[2] >= 32 && joined < 65_536 / 10, "{ran:?}");
+
+    // The collector reads no rows, and only the first task of a process reads its set.
+    let [items, keys, sales] = [0, 1, 2].map(|stage: usize| &ran.stages[stage]);
+    assert!(keys.read_bytes() * 4 < items.written_bytes, "{ran:?}");
+    assert_eq!(sales.read_bytes(), keys.written_bytes, "{ran:?}");
+}
+
+#[test]
+fn short_list_of_not_in_is_broadcast_with_its_nulls() {
+    let Some(mut both) = tables(4) else {
+        return;
+    };
+    // The second list has a null, and the third is empty.
+    for kind in [3, 9, 77] {
+        let query = format!(
+            "select count(*) from sales \
+            where nulls not in (select item from items where abs(kind) = {kind})"
+        );
+        let plan = both.plan(SPLIT_BYTES, &query);
+        assert!(
+            plan.contains("Stage 2") && !plan.contains("in one task"),
+            "{plan}"
+        );
+        both.agrees(SPLIT_BYTES, &query);
+    }
 }
 
 #[test]

@@ -31,8 +31,8 @@ pub(crate) enum Sides {
 /// Returns `None` unless the operator is a join whose partitions share its first side.
 pub(crate) fn sides(plan: &Plan) -> Option<Sides> {
     let join_type = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
-        // `not in` must know whether any row has a null.
-        if join.null_aware {
+        // `not in` must know whether any row of its list has a null. A right join broadcasts it.
+        if join.null_aware && *join.join_type() != JoinType::RightAnti {
             return Some(Sides::Together);
         }
         (*join.partition_mode() != PartitionMode::Partitioned).then_some(*join.join_type())?

@@ -18,7 +18,7 @@ const LZ4: u8 = 1;
 const ZSTD: u8 = 2;
 /// Readers of a whole part pass over it.
 const INDEX: u8 = 3;
-const HEADER_BYTES: usize = 13;
+pub(super) const HEADER_BYTES: usize = 13;
 /// Fewer bytes are not worth compressing.
 const COMPRESSED_BYTES_MIN: usize = 128;
 

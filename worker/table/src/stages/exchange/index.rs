@@ -9,6 +9,7 @@
 //! ```
 //!
 //! So the entries of neighbouring partitions are one range, which the size of the part locates.
+//! The frame of the index may begin with an attachment: bytes that readers of rows ignore.
 
 use std::ops::Range;
 
@@ -17,6 +18,7 @@ use vivat_engine::FileRanges;
 use vivat_shared::attempt::InputFile;
 
 use super::columns::counted;
+use super::frame::HEADER_BYTES;
 use super::{Fetcher, damaged};
 
 const ENTRY_BYTES: usize = 12;
@@ -74,6 +76,47 @@ impl Index {
 }
 
 impl Fetcher {
+    /// Returns the attachment of each part, unless they have more than `bytes_max` together. The
+    /// parts have `count` partitions.
+    pub(in crate::stages) async fn attachments(
+        &self,
+        parts: &[InputFile],
+        count: usize,
+        bytes_max: u64,
+    ) -> Result<Option<Vec<Vec<u8>>>> {
+        let (mut reads, mut sizes) = (Vec::new(), Vec::new());
+        for index in self.indexes(parts, count, count..count).await? {
+            let last = index.entries.last_chunk::<ENTRY_BYTES>();
+            let [rows_end @ .., _, _, _, _] = *last.ok_or_else(damaged)?;
+            let start = u64::from_le_bytes(rows_end) + HEADER_BYTES as u64;
+            let behind = index_bytes(count) * index.sections as u64 + COUNT_BYTES as u64;
+            let size = index
+                .file
+                .bytes
+                .checked_sub(start + behind)
+                .ok_or_else(damaged)?;
+            sizes.push(size);
+            if size > 0 {
+                let range = start..start + size;
+                reads.push(FileRanges {
+                    file: index.file,
+                    ranges: vec![range],
+                });
+            }
+        }
+        if sizes.iter().sum::<u64>() > bytes_max {
+            return Ok(None);
+        }
+
+        let bytes = self.gather(reads).await?;
+        let (mut rest, mut attachments) = (bytes.as_slice(), Vec::new());
+        for size in sizes {
+            let own = rest.split_off(..usize::try_from(size).unwrap_or(usize::MAX));
+            attachments.push(own.ok_or_else(damaged)?.to_vec());
+        }
+        Ok(Some(attachments))
+    }
+
     /// Returns the entries of the `wanted` partitions, of parts that have `count` partitions.
     pub(in crate::stages) async fn indexes(
         &self,

@@ -151,11 +151,16 @@ impl<W: Write> Writer<W> {
     }
 
     /// Writes what is left. A part without rows has no bytes.
-    pub(crate) fn finish(mut self) -> Result<()> {
+    pub(crate) fn finish(self) -> Result<()> {
+        self.finish_with(Vec::new())
+    }
+
+    /// Does the same. If the part gets an index, the attachment stands before that.
+    pub(crate) fn finish_with(mut self, attachment: Vec<u8>) -> Result<()> {
         self.end_section()?;
         if let Some(sections) = self.sections.filter(|sections| !sections.is_empty()) {
-            self.out
-                .write_all(&frame::of_index(&index::encode(&sections)?)?)?;
+            let content = [attachment, index::encode(&sections)?].concat();
+            self.out.write_all(&frame::of_index(&content)?)?;
         }
         Ok(self.out.flush()?)
     }

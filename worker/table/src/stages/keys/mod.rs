@@ -10,11 +10,13 @@
 //! ```
 //!
 //! If that scan has many tasks, a stage before it collects the keys once, and they read its set.
+//! Where the first side is shuffled, that stage reads only the [lists] of its tasks.
 //!
 //! The join stays in the plan. So a filter may pass too much, and tasks may leave it out.
 
 mod collect;
 mod columns;
+mod lists;
 mod place;
 mod predicate;
 mod set;
@@ -29,7 +31,9 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, lit};
 use vivat_shared::stage::StageInput;
 
+pub(super) use self::collect::KeyCache;
 pub(super) use self::columns::{drops_unmatched, in_input_columns};
+pub(crate) use self::lists::KeyLists;
 pub(super) use self::place::add_key_filters;
 pub(super) use self::predicate::KeyTest;
 pub(super) use self::set::KeySet;

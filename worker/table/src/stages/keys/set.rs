@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, UInt64Array};
-use datafusion::arrow::buffer::BooleanBuffer;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array, RecordBatch, UInt64Array};
+use datafusion::arrow::buffer::{BooleanBuffer, Buffer};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{
-    DataType, Decimal128Type, Field, Schema, SchemaRef, UInt64Type,
+    DataType, Date32Type, Decimal128Type, Field, Int32Type, Int64Type, Schema, SchemaRef,
+    UInt64Type,
 };
 use datafusion::common::Result;
 use datafusion::execution::SendableRecordBatchStream;
@@ -18,7 +19,20 @@ const BITMAP_BITS: u64 = 1 << 22;
 const BITMAP_BITS_PER_KEY: u64 = 128;
 /// With this, a Bloom filter passes about one of a hundred other keys.
 const BLOOM_KEYS_PER_WORD: usize = 4;
-pub(super) const BLOOM_BYTES_PER_KEY: usize = size_of::<u64>() / BLOOM_KEYS_PER_WORD;
+/// A small Bloom filter is fast at any load, so it may as well be precise.
+const BLOOM_WORDS_MIN: usize = 1 << 10;
+/// Words with four random bits. Rotating one of them is faster than placing four bits.
+static BLOOM_MASKS: [u64; 256] = {
+    let (mut masks, mut random, mut bit) = ([0; 256], 1_u64, 0);
+    while bit < 4 * masks.len() {
+        random = random.wrapping_mul(GOLDEN_RATIO).wrapping_add(1);
+        masks[bit / 4] |= 1 << (random >> 58);
+        bit += 1;
+    }
+    masks
+};
+/// Its multiples spread evenly over all numbers.
+pub(super) const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// Returns true if [`keys_of`] keeps the order of this type's values.
 pub(super) fn is_ordered(data_type: &DataType) -> bool {
@@ -36,9 +50,11 @@ pub(super) fn is_key(data_type: &DataType) -> bool {
 /// Returns a number for each value. Integers of any width get equal numbers if they are equal, and
 /// so do texts of any layout.
 #[expect(clippy::cast_possible_truncation, reason = "keys may collide")]
-pub(super) fn keys_of(column: &ArrayRef) -> Result<Int64Array> {
+fn keys_of(column: &ArrayRef) -> Result<Int64Array> {
     let hash = |text: Option<&str>| Some(xxh3_64(text?.as_bytes()).cast_signed());
     Ok(match column.data_type() {
+        DataType::Int64 => column.as_primitive::<Int64Type>().clone(),
+        DataType::Int32 => column.as_primitive::<Int32Type>().unary(i64::from),
         DataType::Utf8 => column.as_string::<i32>().iter().map(hash).collect(),
         DataType::LargeUtf8 => column.as_string::<i64>().iter().map(hash).collect(),
         DataType::Utf8View => column.as_string_view().iter().map(hash).collect(),
@@ -48,6 +64,17 @@ pub(super) fn keys_of(column: &ArrayRef) -> Result<Int64Array> {
             .unary(|units| units as i64),
         _ => cast(column, &DataType::Int64)?.as_primitive().clone(),
     })
+}
+
+/// Appends the keys of all values of a column but its nulls.
+pub(super) fn append_keys(column: &ArrayRef, keys: &mut Vec<i64>) -> Result<()> {
+    let found = keys_of(column)?;
+    if found.null_count() == 0 {
+        keys.extend_from_slice(found.values());
+    } else {
+        keys.extend(found.iter().flatten());
+    }
+    Ok(())
 }
 
 #[derive(derive_more::Debug)]
@@ -61,66 +88,88 @@ pub(in crate::stages) struct KeySet {
 
 #[derive(Debug, Clone, Copy)]
 enum Kind {
-    /// A bit for each number from `min` on. The bit `beyond` stands for all others, and is 0.
-    Bitmap { min: i64, beyond: u64 },
+    /// A bit for each number from `min` on. The last word stands for all others, and is 0.
+    Bitmap { min: i64 },
     /// Each key sets four bits of one word.
-    Bloom { words: u64 },
+    Bloom,
 }
 
-impl Kind {
-    fn bitmap((min, max): (i64, i64)) -> Self {
-        let beyond = max.abs_diff(min) + 1;
-        Self::Bitmap { min, beyond }
-    }
+/// Returns the word of a key in a bitmap, and its bit there.
+#[expect(clippy::cast_possible_truncation, reason = "the words are in memory")]
+#[inline]
+fn in_bitmap(key: i64, min: i64, last_word: usize) -> (usize, u64) {
+    let bit = key.wrapping_sub(min).cast_unsigned();
+    ((bit / 64).min(last_word as u64) as usize, 1 << (bit % 64))
+}
 
-    /// Returns the word of a key, and its bits there.
-    #[expect(clippy::cast_possible_truncation, reason = "the words are in memory")]
-    #[inline]
-    fn locate(self, key: i64) -> (usize, u64) {
-        match self {
-            Self::Bitmap { min, beyond } => {
-                let bit = key.wrapping_sub(min).cast_unsigned().min(beyond);
-                ((bit / 64) as usize, 1 << (bit % 64))
-            }
-            Self::Bloom { words } => {
-                let product = u128::from(key.cast_unsigned()) * 0x9E37_79B9_7F4A_7C15;
-                let hash = product as u64 ^ (product >> 64) as u64;
-                let bits = [0, 6, 12, 18].map(|shift| 1 << ((hash >> shift) % 64));
-                let word = ((hash >> 32) * words) >> 32;
-                (word as usize, bits[0] | bits[1] | bits[2] | bits[3])
-            }
-        }
-    }
+/// Returns the word of a key in a Bloom filter, and its bits there.
+#[expect(clippy::cast_possible_truncation, reason = "they are parts of a hash")]
+#[inline]
+fn in_bloom(key: i64, words: usize) -> (usize, u64) {
+    let product = u128::from(key.cast_unsigned()) * u128::from(GOLDEN_RATIO);
+    let hash = product as u64 ^ (product >> 64) as u64;
+    let bits = BLOOM_MASKS[usize::from(hash as u8)].rotate_left((hash >> 8) as u32);
+    ((((hash >> 32) * words as u64) >> 32) as usize, bits)
+}
+
+/// Returns a bit for each value. The loop over the values of one byte is unrolled, so it needs
+/// neither a branch nor a variable shift.
+#[inline]
+fn pack<T: Copy>(values: &[T], test: impl Fn(T) -> bool) -> BooleanBuffer {
+    let push = |byte: u8, value: &T| (byte << 1) | u8::from(test(*value));
+    let (chunks, rest) = values.as_chunks::<8>();
+    let mut bytes: Vec<u8> = Vec::with_capacity(chunks.len() + 1);
+    bytes.extend(chunks.iter().map(|chunk| chunk.iter().rfold(0, push)));
+    bytes.push(rest.iter().rfold(0, push));
+    BooleanBuffer::new(Buffer::from_vec(bytes), 0, values.len())
 }
 
 impl KeySet {
     pub(in crate::stages) fn new(keys: &[i64], bitmap_bytes_max: usize) -> Self {
-        let bounds = keys.iter().copied().min().zip(keys.iter().copied().max());
-        let (min, max) = bounds.unwrap_or_default();
-        let span = max.abs_diff(min);
-        let is_dense = span < BITMAP_BITS.max(keys.len() as u64 * BITMAP_BITS_PER_KEY);
-        let (kind, words) = if is_dense && span / 8 < bitmap_bytes_max as u64 {
-            let kind = Kind::bitmap((min, max));
-            (kind, kind.locate(max.wrapping_add(1)).0 + 1)
-        } else {
-            // A small filter is fast at any load, so it may as well be precise.
-            let words = keys.len().div_ceil(BLOOM_KEYS_PER_WORD).max(1 << 10);
-            let kind = Kind::Bloom {
-                words: words as u64,
-            };
-            (kind, words)
-        };
+        Self::from_keys(keys.iter().copied(), bitmap_bytes_max, usize::MAX)
+            .expect("no set is larger than all memory")
+    }
 
-        let mut words = vec![0; words];
-        for key in keys {
-            let (word, bits) = kind.locate(*key);
-            words[word] |= bits;
+    /// Returns `None` if the set would exceed `bytes_max`. A bitmap is faster and exact, so up to
+    /// `bitmap_bytes_max` it may be larger than a Bloom filter.
+    pub(super) fn from_keys(
+        keys: impl Iterator<Item = i64> + Clone,
+        bitmap_bytes_max: usize,
+        bytes_max: usize,
+    ) -> Option<Self> {
+        let none = (0_usize, i64::MAX, i64::MIN);
+        let (count, min, max) = keys.clone().fold(none, |(count, min, max), key| {
+            (count + 1, min.min(key), max.max(key))
+        });
+        let bounds = (count > 0).then_some((min, max));
+        let span = bounds.map_or(0, |(min, max)| max.abs_diff(min));
+
+        let bitmap_words = usize::try_from(span / 64 + 2).unwrap_or(usize::MAX);
+        let bloom_words = count.div_ceil(BLOOM_KEYS_PER_WORD).max(BLOOM_WORDS_MIN);
+        let is_dense = span < BITMAP_BITS.max(count as u64 * BITMAP_BITS_PER_KEY);
+        let (kind, length) =
+            if is_dense && bitmap_words <= bloom_words.max(bitmap_bytes_max / size_of::<u64>()) {
+                (Kind::Bitmap { min }, bitmap_words)
+            } else {
+                (Kind::Bloom, bloom_words)
+            };
+        if length > BLOOM_WORDS_MIN.max(bytes_max / size_of::<u64>()) {
+            return None;
         }
-        Self {
+
+        let mut words = vec![0; length];
+        keys.for_each(|key| {
+            let (word, bits) = match kind {
+                Kind::Bitmap { min } => in_bitmap(key, min, length - 1),
+                Kind::Bloom => in_bloom(key, length),
+            };
+            words[word] |= bits;
+        });
+        Some(Self {
             bounds,
             kind,
             words,
-        }
+        })
     }
 
     /// Returns the column of a stored set.
@@ -158,11 +207,11 @@ impl KeySet {
         words.truncate(words.len() - 3);
         let bounds = Some((min.cast_signed(), max.cast_signed())).filter(|(min, max)| min <= max);
         let kind = if is_bitmap == 1 {
-            Kind::bitmap(bounds.unwrap_or_default())
-        } else {
-            Kind::Bloom {
-                words: words.len() as u64,
+            Kind::Bitmap {
+                min: min.cast_signed(),
             }
+        } else {
+            Kind::Bloom
         };
         Ok(Some(Self {
             bounds,
@@ -177,10 +226,42 @@ impl KeySet {
 
     /// Returns for each key whether the set may have it.
     pub(in crate::stages) fn test(&self, keys: &[i64]) -> BooleanBuffer {
-        BooleanBuffer::collect_bool(keys.len(), |row| {
-            let (word, bits) = self.kind.locate(keys[row]);
-            self.words[word] & bits == bits
+        self.test_numbers(keys)
+    }
+
+    /// Does the same for the values of a column. No set has a null.
+    pub(super) fn test_column(&self, column: &ArrayRef) -> Result<BooleanBuffer> {
+        let known = match column.data_type() {
+            DataType::Int32 => {
+                self.test_numbers::<i32>(column.as_primitive::<Int32Type>().values())
+            }
+            DataType::Date32 => {
+                self.test_numbers::<i32>(column.as_primitive::<Date32Type>().values())
+            }
+            _ => self.test(keys_of(column)?.values()),
+        };
+        Ok(match column.nulls() {
+            Some(nulls) => &known & nulls.inner(),
+            None => known,
         })
+    }
+
+    fn test_numbers<T: Copy + Into<i64>>(&self, keys: &[T]) -> BooleanBuffer {
+        let words = self.words.as_slice();
+        // With this check, the compiler knows that a bitmap has the word of any key.
+        let Some(last_word) = words.len().checked_sub(1) else {
+            return BooleanBuffer::new_set(keys.len());
+        };
+        match self.kind {
+            Kind::Bitmap { min } => pack(keys, move |key| {
+                let (word, bit) = in_bitmap(key.into(), min, last_word);
+                words[word] & bit != 0
+            }),
+            Kind::Bloom => pack(keys, move |key| {
+                let (word, bits) = in_bloom(key.into(), words.len());
+                words[word] & bits == bits
+            }),
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use super::set::KeySet;
 use super::{KeyFilter, StoredSet};
 use crate::leaf::no_rows;
 use crate::source::Scan;
-use crate::stages::{Node, Role, Stage, insert};
+use crate::stages::{Division, Node, Role, Stage, insert};
 use crate::tuning::Tuning;
 
 /// The sets of earlier stages: by the stage and the column of their keys, and the size of the scan
@@ -36,6 +36,12 @@ pub(in crate::stages) fn add_stages(stages: &mut Vec<Stage>, tuning: Tuning) {
         });
         stages[number as usize].root = root;
 
+        for (source, column, _) in wanted.keys() {
+            let source = &mut stages[*source as usize];
+            if matches!(source.division, Division::Hash(..)) {
+                source.listed_keys.insert(*column);
+            }
+        }
         if !wanted.is_empty() {
             known.extend(wanted.keys().zip(0..).map(|(key, part)| {
                 (
