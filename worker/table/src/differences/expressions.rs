@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
     ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, WindowFunctionDefinition,
 };
 use datafusion::optimizer::analyzer::function_rewrite::ApplyFunctionRewrites;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::datum::apply;
 
 use super::average::WatchedAverage;
@@ -42,6 +43,12 @@ pub(crate) fn watching_rule(suspects: Suspects) -> ApplyFunctionRewrites {
 /// Returns true for the call of a watch. It has the name of the expression that it watches.
 pub(crate) fn is_watch(expr: &Expr) -> bool {
     Watch::from_expr(expr).is_some()
+}
+
+/// Returns true if a physical expression calls a watch, at any depth.
+pub(crate) fn has_watch(expr: &Arc<dyn PhysicalExpr>) -> bool {
+    ScalarFunctionExpr::try_downcast_func::<Watch>(expr.as_ref()).is_some()
+        || expr.children().into_iter().any(has_watch)
 }
 
 impl FunctionRewrite for Suspects {

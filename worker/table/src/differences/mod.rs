@@ -20,7 +20,7 @@ mod values;
 
 pub(crate) use self::bounds::with_unwatched_bounds;
 pub(crate) use self::disguise::{DisguiseWatches, RestoreWatches};
-pub(crate) use self::expressions::{is_watch, watching_rule};
+pub(crate) use self::expressions::{has_watch, is_watch, watching_rule};
 pub(crate) use self::json::WatchedJson;
 pub(crate) use self::kinds::{Difference, forget_notes};
 pub(crate) use self::sorts::DescendingKeys;

@@ -194,7 +194,7 @@ impl<'p> Scan<'p> {
             .all(|column| of_paths.contains(&column))
     }
 
-    /// Like [`Self::for_task`], but a large scan of Parquet first tries its conditions on some rows.
+    /// Like [`Self::for_task`], but a large scan of Parquet tries its conditions first.
     pub(crate) fn probed_for_task(
         self,
         partitions: Range<usize>,

@@ -126,6 +126,20 @@ fn scan_decodes_only_the_few_rows_that_pass_and_still_skips_row_groups() {
     // No row is tested for `id`, but its statistics exclude the last row group.
     assert!(rows_read("v < 9 and id < 18432") < rare);
     assert!(rows_read("f > 100") < 250);
+    // The division is watched for a remark, so no probe may compute it.
+    assert!(rows_read("v < 9 and id / 2 >= 0") >= 20_000);
+}
+
+#[test]
+fn scan_chooses_its_row_filter_by_row_groups_that_it_reads() {
+    let Some(mut both) = tables() else {
+        return;
+    };
+    both.files.slots = 2;
+    let query = "select max(s), max(d), min(k) from big where id >= 2048 and v < 9";
+    both.agrees(256 << 10, query);
+    let rows_read = both.files.ran.borrow().counters[REDUCE_INPUT_RECORDS];
+    assert!(rows_read < 250, "{rows_read}");
 }
 
 #[test]

@@ -17,7 +17,8 @@ use datafusion::physical_expr::projection::{ProjectionExpr, ProjectionExprs};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, conjunction, split_conjunction};
 
-use super::roles::Role;
+use super::roles;
+use crate::differences::has_watch;
 
 type ExprRef = Arc<dyn PhysicalExpr>;
 
@@ -47,6 +48,10 @@ impl Probe {
             .into_iter()
             .cloned()
             .collect();
+        // A watch would make remarks about rows that another condition keeps from it.
+        if conditions.iter().any(has_watch) {
+            return None;
+        }
 
         // DataFusion could not put the values of a path into a condition whose columns are hidden.
         let are_in_files = *columns_of(&conditions).last()? < scan.file_schema().fields().len();
@@ -57,7 +62,8 @@ impl Probe {
         })
     }
 
-    /// Returns a scan of the first rows of a partition, with a column for each condition.
+    /// Returns a scan of the first rows of a partition, with a column for each condition. It skips
+    /// the row groups that statistics exclude, because they tell nothing about the others.
     pub(in crate::source) fn first_rows(&self, partition: usize) -> Option<FileScanConfig> {
         let first = self.scan.file_groups.get(partition)?.iter().next()?;
         let columns = self
@@ -67,6 +73,8 @@ impl Probe {
             .map(|(number, condition)| ProjectionExpr::new(condition.clone(), number.to_string()));
         let schema = self.source.table_schema();
         let source = super::source(schema.clone(), schema.file_schema().clone())
+            .downcast_ref::<ParquetSource>()?
+            .with_predicate(self.source.filter()?)
             .try_pushdown_projection(&ProjectionExprs::new(columns))
             .ok()??;
         let scan = FileScanConfigBuilder::from(self.scan.clone())
@@ -76,7 +84,7 @@ impl Probe {
         Some(scan.build())
     }
 
-    /// Returns the scan with a filter of rows, if the result of [`Self::first_rows`] speaks for one.
+    /// Returns the scan with a filter of rows, if it pays for the [`Self::first_rows`].
     pub(in crate::source) fn filtered(&self, results: &RecordBatch) -> Option<FileScanConfig> {
         let masks = results
             .columns()
@@ -91,14 +99,9 @@ impl Probe {
             return None;
         }
 
-        let pruning = self
-            .conditions
-            .iter()
-            .map(|condition| Role::Pruning.give(condition.clone()));
-        let test = Role::RowTest.give(conjunction(tests));
         let source = self
             .source
-            .with_predicate(conjunction(pruning.chain([test])))
+            .with_predicate(roles::predicate(&self.conditions, conjunction(tests)))
             .with_pushdown_filters(true);
         let scan = FileScanConfigBuilder::from(self.scan.clone()).with_source(Arc::new(source));
         Some(scan.build())
@@ -151,7 +154,8 @@ mod tests {
 
     #[test]
     fn conditions_are_chosen_only_if_they_leave_few_runs_of_rows() {
-        let every = |step: usize| BooleanBuffer::collect_bool(8_000, |row| row % step == 0);
+        let every =
+            |step: usize| BooleanBuffer::collect_bool(8_000, |row| row.is_multiple_of(step));
         let first = |rows: usize| BooleanBuffer::collect_bool(8_000, |row| row < rows);
 
         assert_eq!(choose(&[every(2), every(100)]), Some(vec![1]));

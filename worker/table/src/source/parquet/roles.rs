@@ -11,7 +11,9 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema};
 use datafusion::common::Result;
 use datafusion::logical_expr::ColumnarValue;
-use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::DynamicFilterPhysicalExpr;
+use datafusion::physical_expr::{PhysicalExpr, conjunction};
+use datafusion::physical_expr_common::physical_expr::snapshot_physical_expr;
 
 type ExprRef = Arc<dyn PhysicalExpr>;
 
@@ -28,6 +30,19 @@ pub(super) enum Role {
 pub(super) struct WithRole {
     pub(super) role: Role,
     pub(super) condition: ExprRef,
+}
+
+/// Returns the predicate of a scan that prunes by all conditions, and filters rows by `test`.
+pub(super) fn predicate(conditions: &[ExprRef], test: ExprRef) -> ExprRef {
+    let pruning = conditions
+        .iter()
+        .map(|condition| Role::Pruning.give(condition.clone()));
+    // DataFusion prunes again when the threshold of a sort changes, but only if it can see it.
+    let thresholds = conditions
+        .iter()
+        .filter(|condition| condition.is::<DynamicFilterPhysicalExpr>())
+        .map(|threshold| Role::RowTest.give(threshold.clone()));
+    conjunction(pruning.chain([Role::RowTest.give(test)]).chain(thresholds))
 }
 
 impl Role {
@@ -72,7 +87,10 @@ impl PhysicalExpr for WithRole {
     }
 
     fn snapshot(&self) -> Result<Option<ExprRef>> {
-        Ok((self.role == Role::Pruning).then(|| self.condition.clone()))
+        match self.role {
+            Role::Pruning => snapshot_physical_expr(self.condition.clone()).map(Some),
+            Role::RowTest => Ok(None),
+        }
     }
 
     fn children(&self) -> Vec<&ExprRef> {
@@ -91,5 +109,26 @@ impl PhysicalExpr for WithRole {
 
     fn fmt_sql(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.condition.fmt_sql(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::physical_expr::expressions::lit;
+    use datafusion::physical_expr::split_conjunction;
+    use datafusion::physical_expr_common::physical_expr::snapshot_generation;
+
+    use super::*;
+
+    #[test]
+    fn pruning_follows_the_threshold_of_a_sort() {
+        let threshold = Arc::new(DynamicFilterPhysicalExpr::new(Vec::new(), lit(true)));
+        let predicate = predicate(&[threshold.clone() as ExprRef], lit(true));
+        let before = snapshot_generation(&predicate);
+
+        threshold.update(lit(false)).unwrap();
+        assert_ne!(snapshot_generation(&predicate), before);
+        let current = snapshot_physical_expr(predicate).unwrap();
+        assert_eq!(split_conjunction(&current)[0].to_string(), "false");
     }
 }
