@@ -90,3 +90,37 @@ fn ordered_lists_keep_their_items_when_nearly_each_row_is_a_group() {
         "n,s|119000,7200630500",
     );
 }
+
+const LETTERS: &str = "g,x,y\n1,a,3\n1,b,1\n1,c,2\n1,b,0\n1,,4\n";
+
+#[test]
+fn calls_without_an_order_follow_the_ordered_list_beside_them() {
+    let found = Files::new(&[("t.csv", LETTERS)]).answer(
+        ONE_TASK,
+        "select string_agg(x, '' order by y) a, string_agg(y::text, '-') b, first(x) c
+         from 't.csv' group by g",
+    );
+    assert_eq!(found, "a,b,c|bbca,0-1-2-3-4,b");
+}
+
+#[test]
+fn index_of_a_list_counts_only_the_items_that_it_keeps() {
+    let files = Files::new(&[("t.csv", LETTERS)]);
+    files.gives(
+        "select list(distinct x order by x)[3] a from 't.csv'",
+        "a|c",
+    );
+    files.gives(
+        "select list(x ignore nulls order by y desc)[1] a from 't.csv'",
+        "a|a",
+    );
+}
+
+#[test]
+fn indexes_of_lists_with_two_orders_get_a_hint_that_works() {
+    let files = Files::new(&[("t.csv", LETTERS)]);
+    let hint = "list_extract(list(x order by y), 2)";
+    let rest = "list(y order by x)[1] b from 't.csv' group by g";
+    files.refuses(&format!("select list(x order by y)[2] a, {rest}"), hint);
+    files.gives(&format!("select {hint} a, {rest}"), "a,b|b,3");
+}

@@ -3,13 +3,14 @@
 use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::functions_nested::expr_fn::array_length;
+use datafusion::functions_nested::expr_fn::{array_element, array_length};
 use datafusion::logical_expr::planner::{
-    ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawScalarExpr, RawWindowExpr,
+    ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawFieldAccessExpr, RawScalarExpr,
+    RawWindowExpr,
 };
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    Volatility, cast,
+    ColumnarValue, Expr, ExprSchemable, GetFieldAccess, ScalarFunctionArgs, ScalarUDF,
+    ScalarUDFImpl, Signature, Volatility, cast,
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
@@ -129,6 +130,23 @@ impl ExprPlanner for OperandTypes {
             )));
         }
         Ok(PlannerResult::Original(call))
+    }
+
+    /// DataFusion makes `nth_value` of `list(x)[2]`, which ignores `distinct` and `ignore nulls`.
+    fn plan_field_access(
+        &self,
+        access: RawFieldAccessExpr,
+        _: &DFSchema,
+    ) -> Result<PlannerResult<RawFieldAccessExpr>> {
+        if let Expr::AggregateFunction(call) = &access.expr
+            && call.func.name() == "array_agg"
+            && (call.params.distinct || call.params.null_treatment.is_some())
+            && let GetFieldAccess::ListIndex { key } = &access.field_access
+        {
+            let item = array_element(access.expr.clone(), Expr::clone(key));
+            return Ok(PlannerResult::Planned(item));
+        }
+        Ok(PlannerResult::Original(access))
     }
 
     fn plan_aggregate(

@@ -45,7 +45,7 @@ const WORDINGS: &[(&str, &str)] = &[
     (r"(.*?)[ .:]*(The dates that can be represented|converted value exceeds the repr).*",
         "$1: nanoseconds hold the years 1678 to 2261, so cast to timestamp(6)"),
     (r".*Conflicting ordering requirements in aggregate.*",
-        "all calls of nth_value need one order: write list(x order by y)[2]"),
+        "nth_value and list(..)[n] need one order: write list_extract(list(x order by y), 2)"),
     (r".*DISTINCT ON expressions must match initial.*",
         "`order by` must begin with the keys of `distinct on`: sort again in an outer query"),
     (r".*Cast error: Format error.*",

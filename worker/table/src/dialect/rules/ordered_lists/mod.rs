@@ -3,6 +3,9 @@
 //! DataFusion sorts all input, and then gives each group an accumulator with arrays of its own.
 //! Here the input stays unsorted, and a group is one vector of bytes. Calls without groups, with
 //! `distinct`, or over structs and lists are left to DataFusion.
+//!
+//! That sort also orders the other calls: in `list(x order by y), list(y)`, the items of both lists
+//! belong together. So it stays unless we can replace all calls that depend on an order.
 
 mod groups;
 mod items;
@@ -22,6 +25,7 @@ use datafusion::logical_expr::{
 };
 
 use self::groups::Groups;
+use crate::inspect::depends_on_order;
 use crate::trees::RewritePlan;
 
 /// Rewrites an optimized plan, whose aggregates can no longer lose their keys.
@@ -30,9 +34,15 @@ pub(crate) fn replace_calls(plan: LogicalPlan) -> Result<LogicalPlan> {
         let mut has_changed = false;
         if let LogicalPlan::Aggregate(aggregate) = &mut plan
             && !grouping_set_to_exprlist(&aggregate.group_expr)?.is_empty()
+            && aggregate.aggr_expr.iter().any(depends_on_order)
         {
-            for call in &mut aggregate.aggr_expr {
-                has_changed |= replace_call(call, aggregate.input.schema());
+            let mut calls = aggregate.aggr_expr.clone();
+            has_changed = calls
+                .iter_mut()
+                .filter(|call| depends_on_order(call))
+                .all(|call| replace_call(call, aggregate.input.schema()));
+            if has_changed {
+                aggregate.aggr_expr = calls;
             }
         }
         Ok(Transformed::new_transformed(plan, has_changed))
