@@ -3,6 +3,7 @@
 //! Stages with equal keys can stand in for each other. So a key covers the operators, the tables
 //! that they scan, the division of the rows, and the keys of the stages that they read. It leaves
 //! out what only decides how the rows are computed: the number of tasks, and the use of memory.
+//! It also leaves out the lists of join keys, because their reader can do without them.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};

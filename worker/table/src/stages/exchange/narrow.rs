@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn numbers_at_the_edge_of_each_width_come_back_unchanged() {
         for width in [4_usize, 8, 16] {
-            for narrow in [1_usize, 2, 4, 8].into_iter().filter(|it| *it < width) {
+            for narrow in [1_usize, 2, 4, 8].into_iter().filter(|size| *size < width) {
                 let edge = 1_i128 << (8 * narrow - 1);
                 let cases = [
                     (edge - 1, narrow),

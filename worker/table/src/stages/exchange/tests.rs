@@ -48,7 +48,8 @@ async fn partitions_have_each_row_once_and_unchanged() {
         for (start, count) in [(0, 1), (1, 0), (1, 1_002), (1_003, 1_997)] {
             writer.write(rows.slice(start, count)).unwrap();
         }
-        writer.finish().unwrap();
+        // Readers of rows must pass over an attachment, also if it is larger than a gather.
+        writer.finish_with(vec![1; 40_000]).unwrap();
         let path = dir.path().join(format!("{memory_bytes}"));
         std::fs::write(&path, bytes).unwrap();
 

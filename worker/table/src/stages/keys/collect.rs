@@ -139,13 +139,10 @@ impl Local<'_> {
             let Some(attachments) = self.fetcher.attachments(parts, count, bytes_max).await? else {
                 return Ok(None);
             };
-            let lists: Option<Vec<_>> = attachments
-                .iter()
-                .map(|attachment| listed_keys(attachment, source.column))
-                .collect();
-            return Ok(lists.and_then(|lists| {
-                KeySet::from_keys(lists.into_iter().flatten(), bitmap_bytes_max, set_bytes_max)
-            }));
+            // A stage that was kept from an earlier plan may have no lists. Its rows have the keys.
+            if let Some(keys) = listed_keys(&attachments, source.column) {
+                return Ok(KeySet::from_keys(keys, bitmap_bytes_max, set_bytes_max));
+            }
         }
 
         if self.bytes(&source.node)? > bytes_max {

@@ -81,12 +81,20 @@ impl KeyList {
     }
 }
 
-/// Returns the keys of a column. Returns `None` if the task has given up its list, or if an earlier
-/// plan has written the part, and needed no list.
+/// Returns the keys of a column in all parts of a stage. Returns `None` if some part lacks the
+/// list: its task has given up, or has run for an earlier plan that needed no list.
 pub(super) fn listed_keys(
-    attachment: &[u8],
+    attachments: &[Vec<u8>],
     column: usize,
 ) -> Option<impl Iterator<Item = i64> + Clone> {
+    let mut lists = Vec::new();
+    for attachment in attachments {
+        lists.push(decode(attachment, column)?);
+    }
+    Some(lists.into_iter().flatten())
+}
+
+fn decode(attachment: &[u8], column: usize) -> Option<impl Iterator<Item = i64> + Clone> {
     let mut lists: BTreeMap<usize, &[u8]> = postcard::from_bytes(attachment).ok()?;
     let (mut bytes, mut key) = (lists.remove(&column)?.iter(), 0_i64);
     Some(std::iter::from_fn(move || {
@@ -104,11 +112,80 @@ pub(super) fn listed_keys(
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
+    use std::path::Path;
     use std::sync::Arc;
 
     use datafusion::arrow::array::{ArrayRef, Int64Array};
+    use datafusion::physical_expr::expressions::Column;
+    use vivat_engine::{LocalFiles, SegmentCompression};
+    use vivat_shared::attempt::InputFile;
 
     use super::*;
+    use crate::source::Access;
+    use crate::stages::exchange::{Divider, Fetcher, Writer};
+
+    const PARTITIONS: usize = 3;
+
+    /// Writes a part with these keys in column 0, and their negatives in column 1. The writer has
+    /// so little memory that a section ends after about a thousand rows.
+    fn write_part(dir: &Path, keys: Range<i64>, listed: &[usize]) -> InputFile {
+        let columns = [("key", 1_i64), ("negative", -1)].map(|(name, sign)| {
+            let values = Int64Array::from_iter_values(keys.clone().map(|key| key * sign));
+            (name, Arc::new(values) as ArrayRef)
+        });
+        let rows = RecordBatch::try_from_iter(columns).unwrap();
+
+        let divider = Divider::Hash(vec![Arc::new(Column::new("key", 0))]);
+        let (mut bytes, how) = (Vec::<u8>::new(), (SegmentCompression::Lz4, 1));
+        let mut writer = Writer::new(&mut bytes, rows.schema(), (divider, Some(PARTITIONS)), how);
+        let mut lists = KeyLists::new(&BTreeSet::from_iter(listed.iter().copied()), 1 << 30);
+        for start in (0..rows.num_rows()).step_by(100) {
+            let batch = rows.slice(start, 100);
+            lists.add(&batch).unwrap();
+            writer.write(batch).unwrap();
+        }
+        writer.finish_with(lists.finish().unwrap()).unwrap();
+
+        let path = dir.join(keys.start.to_string());
+        std::fs::write(&path, bytes).unwrap();
+        LocalFiles::describe(&path, "part").unwrap()
+    }
+
+    #[tokio::test]
+    async fn parts_with_any_number_of_sections_give_all_their_keys_or_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let parts = [
+            write_part(dir.path(), -2_000..0, &[]),
+            write_part(dir.path(), 0..5_000, &[0, 1]),
+            write_part(dir.path(), 5_000..5_100, &[0, 1]),
+            write_part(dir.path(), 5_100..8_000, &[1]),
+        ];
+        let access = Access {
+            opener: Arc::new(LocalFiles),
+            notes: Arc::default(),
+        };
+        let fetcher = Fetcher::new(access, 1 << 20);
+        let indexes = fetcher.indexes(&parts, PARTITIONS, 0..1).await.unwrap();
+        let has_sections = indexes.iter().map(|index| index.runs(0).count() > 1);
+        assert_eq!(Vec::from_iter(has_sections), [true, true, false, true]);
+
+        let attachments = fetcher.attachments(&parts, PARTITIONS, u64::MAX).await;
+        let attachments = attachments.unwrap().unwrap();
+        for (chosen, column, expected) in [
+            (1..3_usize, 0, Some(0..5_100_i64)),
+            (1..4, 1, Some(-7_999..1)),
+            (1..4, 0, None),
+            (0..4, 1, None),
+        ] {
+            let found = listed_keys(&attachments[chosen], column).map(BTreeSet::<i64>::from_iter);
+            assert_eq!(found, expected.map(BTreeSet::<i64>::from_iter));
+        }
+
+        let too_few_bytes = attachments.concat().len() as u64 - 1;
+        let refused = fetcher.attachments(&parts, PARTITIONS, too_few_bytes).await;
+        assert!(refused.unwrap().is_none());
+    }
 
     #[test]
     fn list_has_every_key_of_every_chunk_or_is_missing() {
@@ -124,8 +201,8 @@ mod tests {
                 lists.add(&batch).unwrap();
             }
             let attachment = lists.finish().unwrap();
-            assert!(listed_keys(&attachment, 0).map(BTreeSet::<i64>::from_iter) == expected);
-            assert!(listed_keys(&attachment, 1).is_none());
+            assert!(decode(&attachment, 0).map(BTreeSet::<i64>::from_iter) == expected);
+            assert!(decode(&attachment, 1).is_none());
         }
     }
 }

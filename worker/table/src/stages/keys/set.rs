@@ -95,11 +95,11 @@ enum Kind {
 }
 
 /// Returns the word of a key in a bitmap, and its bit there.
-#[expect(clippy::cast_possible_truncation, reason = "the words are in memory")]
 #[inline]
 fn in_bitmap(key: i64, min: i64, last_word: usize) -> (usize, u64) {
     let bit = key.wrapping_sub(min).cast_unsigned();
-    ((bit / 64).min(last_word as u64) as usize, 1 << (bit % 64))
+    let word = usize::try_from(bit / 64).unwrap_or(usize::MAX);
+    (word.min(last_word), 1 << (bit % 64))
 }
 
 /// Returns the word of a key in a Bloom filter, and its bits there.
