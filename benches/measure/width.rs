@@ -82,7 +82,7 @@ impl Side {
     }
 }
 
-/// Prints the costs and the speed-ups beside their goals, of which the caller has those for costs.
+/// Prints the costs and the speed-ups beside their goals. The caller sets the goals for costs.
 pub fn report([narrow, wide]: &[Side; 2], [mean_cost_max, cost_max]: [f64; 2]) {
     let narrow = narrow.cpu();
     println!("processor seconds of the narrow plans: {}", listed(&narrow));

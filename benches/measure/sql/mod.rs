@@ -130,7 +130,7 @@ impl Bench {
         let output = command.stderr(Stdio::inherit()).output();
         let output = output.expect("the peers' Python starts");
         assert!(output.status.success(), "{}", describe(&output));
-        Measured::of_peer(&String::from_utf8_lossy(&output.stdout))
+        Measured::from_peer(&String::from_utf8_lossy(&output.stdout))
     }
 
     fn is_right(&self, name: &str, reference: &str) -> bool {

@@ -15,7 +15,7 @@ pub(super) struct Measured {
 
 impl Measured {
     /// Reads what the peers' script has printed.
-    pub fn of_peer(printed: &str) -> Self {
+    pub fn from_peer(printed: &str) -> Self {
         let lines = |prefix: &'static str| {
             printed
                 .lines()
