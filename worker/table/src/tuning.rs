@@ -38,6 +38,12 @@ const PROBING_FACTOR: u64 = 16;
 const COLUMNS_PART: u64 = 4;
 /// A scan of few columns keeps about this many tasks.
 const COLUMN_TASKS_MIN: u64 = 32;
+/// One turn of an aggregate reads about this part of a split.
+const TURN_PART: u64 = 32;
+/// A low guess for the size of a group between two stages.
+const GROUP_BYTES: u64 = 16;
+/// With more partitions, writing costs more than the turns gain.
+const FINER_PARTITIONS_MAX: u64 = 64;
 /// By how much partitions shrink after memory was short.
 const SHRINKING: u64 = 8;
 
@@ -211,6 +217,23 @@ impl Tuning {
             bytes_min: merging.bytes_min.max(pieces_bytes),
             ..merging
         })
+    }
+
+    /// Returns a multiple of the `planned` partitions, for an aggregate of about so many groups.
+    pub(crate) fn finer_partitions(&self, planned: usize, groups: u64) -> usize {
+        let turns = groups.saturating_mul(GROUP_BYTES) / self.turn_bytes();
+        let wanted = usize::try_from(turns.min(FINER_PARTITIONS_MAX)).unwrap_or(0);
+        planned * (wanted / planned).max(1)
+    }
+
+    /// Returns how many partitions of this size an aggregate reads in one turn.
+    pub(crate) fn partitions_per_turn(&self, partition_bytes: u64) -> usize {
+        let partitions = self.turn_bytes().div_ceil(partition_bytes.max(1));
+        usize::try_from(partitions.min(TASKS_MAX.into())).unwrap_or(1)
+    }
+
+    fn turn_bytes(&self) -> u64 {
+        (self.split_bytes / TURN_PART).max(1)
     }
 
     /// Returns into how many ranges a sort divides the rows of so many parts.

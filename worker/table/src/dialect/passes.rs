@@ -37,9 +37,9 @@ use futures_util::FutureExt;
 use super::growth::{fences, filters, formulas, pins, repeats};
 use super::rules::{
     correlated_in, day_shifts, decimals, distinct_keys, durations, extremes, grouping_sets, guards,
-    inherited_order, integers, join_keys, joins, lateral, logarithms, lookups, lost_orders,
-    mixed_orders, moving_frames, multisets, nan, nested_order, operands, ordered_lists,
-    random_keys, result_names, running, shifted_sums, sort_columns, times, zeros,
+    inherited_order, integers, join_keys, joins, lateral, like_pieces, logarithms, lookups,
+    lost_orders, mixed_orders, moving_frames, multisets, nan, nested_order, operands,
+    ordered_lists, random_keys, result_names, running, shifted_sums, sort_columns, times, zeros,
 };
 use super::syntax::names::Spellings;
 use super::syntax::rewrite::volatile::VolatileTables;
@@ -308,10 +308,11 @@ pub(crate) async fn physical_plan(
     // condition. `test_ranges.py`
     let optimized = day_shifts::replace_in_joins(optimized)?;
 
-    // The next three passes only save time for each row. They follow all rules that estimate or
+    // The next four passes only save time for each row. They follow all rules that estimate or
     // simplify expressions, which do not know their calls. `aggregates.rs`
     let optimized = shifted_sums::sum_once(optimized)?;
     let optimized = ordered_lists::replace_calls(optimized)?;
+    let optimized = like_pieces::replace_in_filters(optimized)?;
     let optimized = decimals::replace_operators(optimized)?;
 
     // Computes the keys of a join below it, so that all workers make the same plan. It follows the

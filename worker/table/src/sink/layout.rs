@@ -30,8 +30,6 @@ pub(crate) struct Layout {
     coarse: HashSet<usize>,
     /// The columns that the query itself casts to `timestamptz`.
     pub(super) cast_to_zone: HashSet<usize>,
-    /// Parquet gives up the dictionary of a column of numbers early.
-    pub(super) has_small_dictionaries: bool,
 }
 
 impl Layout {
@@ -53,7 +51,6 @@ impl Layout {
             names,
             trimmed: None,
             coarse,
-            has_small_dictionaries: false,
             cast_to_zone: columns
                 .filter(|column| is_cast_to_zone(plan, *column))
                 .collect(),

@@ -171,7 +171,7 @@ impl Sink {
             }
             "jsonl" => Encoder::JsonLines(text(out)?),
             _ => {
-                let options = parquet_options(&schema, layout)?;
+                let options = parquet_options(&schema)?;
                 let writer = ArrowWriter::try_new_with_options(out, schema.clone(), options)?;
                 Encoder::Parquet(Box::new(writer))
             }
@@ -269,12 +269,12 @@ impl Sink {
     }
 }
 
-fn parquet_options(schema: &Schema, layout: &Layout) -> Result<ArrowWriterOptions> {
+fn parquet_options(schema: &Schema) -> Result<ArrowWriterOptions> {
     let stored = layout::parquet_schema(schema)?;
     let mut properties =
         WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
     for column in stored.columns() {
-        if layout.has_small_dictionaries && column.physical_type() != Type::BYTE_ARRAY {
+        if column.physical_type() != Type::BYTE_ARRAY {
             properties = properties.set_column_dictionary_page_size_limit(
                 column.path().clone(),
                 SMALL_DICTIONARY_BYTES,

@@ -218,8 +218,7 @@ impl<'l, W: Write> TableSink<'l, W> {
                     .fields()
                     .iter()
                     .map(|field| field.name().clone());
-                let mut layout = Layout::new(names.collect(), None);
-                layout.has_small_dictionaries = self.layout.definition.is_some();
+                let layout = Layout::new(names.collect(), None);
                 let out = Box::new(file.encoded.clone());
                 let sink = Sink::new(&self.layout.format, &self.stored, &layout, true, out)?;
                 file.sink.insert(sink)

@@ -20,7 +20,7 @@ use vivat_engine::{
 };
 use vivat_shared::reading::TableFormat;
 
-use super::parquet::Probe;
+use super::parquet::{LastFooter, Probe};
 use super::{Notes, PlannedTable, Settings, delta, whole};
 use crate::delta::read::{Deletions, Mapping};
 use crate::leaf::Leaf;
@@ -34,6 +34,7 @@ const PROBING_ROWS_MIN: usize = if cfg!(test) { 1 } else { 300_000 };
 pub(super) struct Named {
     pub(super) table: Arc<PlannedTable>,
     pub(super) settings: Arc<Settings>,
+    pub(super) last_footer: Arc<LastFooter>,
     /// The number of its file.
     pub(super) number: usize,
     pub(super) range: Range<u64>,

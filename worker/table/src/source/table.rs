@@ -22,7 +22,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use vivat_engine::{EngineError, FileSplit, InputOpener, rewritten_offset};
 use vivat_shared::reading::{Layout, TableFormat};
 
-use super::parquet::Adapters;
+use super::parquet::{Adapters, LastFooter};
 use super::scan::{Access, Named, Scan};
 use super::{
     Extra, PlannedTable, ROW, Settings, TableKind, csv, delta, folders, json, lines, no_table,
@@ -54,6 +54,8 @@ pub(crate) struct Table {
     /// The columns of the files, with what the plan has noted about them for messages.
     united: SchemaRef,
     statistics: Statistics,
+    #[debug(skip)]
+    last_footer: Arc<LastFooter>,
     #[debug(skip)]
     tasks: ScanTasks,
 }
@@ -178,6 +180,7 @@ impl Table {
             schema,
             united,
             statistics,
+            last_footer: Arc::default(),
             tasks,
         })
     }
@@ -444,6 +447,7 @@ impl Table {
         Ok(entry.with_extension(Named {
             table: self.planned.clone(),
             settings: self.settings.clone(),
+            last_footer: self.last_footer.clone(),
             number,
             range,
             stated_rows: self

@@ -19,13 +19,15 @@ use datafusion::physical_plan::{ExecutionPlanProperties, PhysicalExpr};
 use futures_util::{TryStreamExt, stream};
 use vivat_shared::attempt::InputFile;
 
+use super::combiner::with_combiner;
 use super::cut::is_row_by_row;
 use super::exchange::{Divider, Fetcher, Reading, whole};
 use super::keys::{KeyTest, in_input_columns};
 use super::ranges::{self, Boundaries};
 use super::share::{Share, runs_of};
 use super::{
-    Division, JoinOutline, MergeTask, Node, Phase, Plan, Role, Stage, Stages, Value, sort,
+    Division, JoinOutline, MergeTask, Node, Phase, Plan, Role, Stage, Stages, Value, sort, turns,
+    views,
 };
 use crate::choices::range_join::with_optional_index;
 use crate::leaf::{Leaf, chained, one_batch};
@@ -49,6 +51,8 @@ pub(crate) struct Local<'t> {
     /// Does the same for an operator that may do the work of a join.
     pub(crate) watch_join: &'t dyn Fn(Plan, Option<JoinOutline>) -> Plan,
     pub(crate) fetcher: Fetcher,
+    /// The task's rows become a part of the result, in this format.
+    pub(crate) writes_parquet: bool,
     /// Its number among so many tasks.
     pub(crate) task: u32,
     pub(crate) tasks: u32,
@@ -75,7 +79,10 @@ impl Local<'_> {
         {
             return merge.new_rows().await;
         }
-        let root = self.with_keys(stage).await?;
+        let mut root = self.with_keys(stage).await?;
+        if self.writes_parquet {
+            views::keep_views(&mut root)?;
+        }
         let Share { partitions, reader } = self.share(&root).await?;
         let plan = if partitions.is_empty() {
             chained(&root.plan, Vec::new())
@@ -195,7 +202,8 @@ impl Local<'_> {
         }))
     }
 
-    /// Returns the operator of a node. If it is a join, it follows the true sizes of its sides.
+    /// Returns the operator of a node. A join follows the true sizes of its sides, and a partial
+    /// aggregate may become a combiner.
     fn adapted(&self, node: &Node, operator: Plan) -> Result<Plan> {
         if self.stages.tuning.strategy == MemoryStrategy::SpillingJoins {
             self.with_spills(node, operator)
@@ -205,7 +213,7 @@ impl Local<'_> {
             if node.plan.output_ordering().is_some() {
                 return Ok(operator);
             }
-            with_optional_index(operator, &self.stages.chooser)
+            with_optional_index(with_combiner(operator), &self.stages.chooser)
         }
     }
 
@@ -267,6 +275,9 @@ impl Builder<'_> {
             Role::Each if let Some(sort) = plan.downcast_ref::<SortExec>() => {
                 local.sorted(sort, self.node(&children[0], own)?)
             }
+            Role::Each if let Some(stage) = turns::input_stage(node) => {
+                self.in_turns(node, stage, &own)?
+            }
             Role::Each => local.adapted(node, with_children(plan, each(&|_| own.clone())?)?)?,
             Role::Broadcast => {
                 let sides = each(&|side| if side == 0 { 0..1 } else { own.clone() })?;
@@ -315,6 +326,17 @@ impl Builder<'_> {
         // A node without children only reads or wraps the rows of its plan.
         let join = children.first().and_then(|_| JoinOutline::new(plan));
         Ok((local.watch_join)(operator, join))
+    }
+
+    /// Returns an aggregate that reads its partitions of a stage in [turns].
+    fn in_turns(&self, node: &Node, stage: u32, own: &Range<usize>) -> Result<Plan> {
+        let local = self.local;
+        let mut aggregates = Vec::new();
+        for written in local.turns(node, stage, own)? {
+            let rows = (local.watch)(local.partitions(&node.children[0].plan, stage, written)?);
+            aggregates.push((local.watch)(with_children(&node.plan, vec![rows])?));
+        }
+        Ok(chained(&node.plan, first_partitions(aggregates)))
     }
 
     /// Returns a sort with a limit. Its worst row so far tells the scan below which rows to skip.

@@ -7,6 +7,7 @@
 
 mod buckets;
 mod build_side;
+mod combiner;
 mod cut;
 pub(crate) mod exchange;
 mod identity;
@@ -20,7 +21,9 @@ mod share;
 mod skew;
 mod sort;
 mod spilling_join;
+mod turns;
 mod twins;
+mod views;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -286,6 +289,7 @@ impl Stages {
             keys::add_key_filters(&mut cut);
             ranges::add_stages(&mut cut, plan_inputs.tuning);
             keys::add_stages(&mut cut, plan_inputs.tuning);
+            turns::refine_partitions(&mut cut, plan_inputs.tuning);
             stages.stages = cut;
             stages
         }))

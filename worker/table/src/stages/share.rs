@@ -108,7 +108,9 @@ impl Local<'_> {
     /// Returns the rows of each partition of a stage, or zeros if it is too small to matter.
     async fn estimated_rows(&self, stage: u32, count: usize) -> Result<Vec<u64>> {
         let task_bytes = self.stage_bytes(stage)? / u64::from(self.tasks);
-        let sampled = (task_bytes / SAMPLES_DIVISOR / index_bytes(count)).min(SAMPLED_PARTS_MAX);
+        // An aggregate may have asked for finer partitions than the `count` planned ones.
+        let written = self.partitions_of(stage)?;
+        let sampled = (task_bytes / SAMPLES_DIVISOR / index_bytes(written)).min(SAMPLED_PARTS_MAX);
         let mut rows = vec![0; count];
         if sampled == 0 {
             return Ok(rows);
@@ -118,15 +120,15 @@ impl Local<'_> {
             .unzip();
         for (index, bytes) in self
             .fetcher
-            .indexes(&parts, count, 0..count)
+            .indexes(&parts, written, 0..written)
             .await?
             .iter()
             .zip(weights)
         {
-            for (partition, sum) in rows.iter_mut().enumerate() {
+            for partition in 0..written {
                 let own: u64 = index.runs(partition).map(|run| run.rows).sum();
                 let scaled = u128::from(own) * u128::from(bytes) / u128::from(index.file.bytes);
-                *sum += u64::try_from(scaled).unwrap_or(0);
+                rows[partition * count / written] += u64::try_from(scaled).unwrap_or(0);
             }
         }
         Ok(rows)

@@ -146,6 +146,7 @@ impl Task<'_> {
             access,
             context: self.context()?,
             memory_bytes: given.setting.memory_bytes,
+            writes_parquet: is_last && self.parts_format == "parquet",
             task: given.task,
             tasks: given.tasks.min(stage.tasks_max(self.stages.tuning)),
             written: &given.written,

@@ -124,3 +124,51 @@ fn indexes_of_lists_with_two_orders_get_a_hint_that_works() {
     files.refuses(&format!("select list(x order by y)[2] a, {rest}"), hint);
     files.gives(&format!("select {hint} a, {rest}"), "a,b|b,3");
 }
+
+#[test]
+fn groups_are_right_with_short_keys_and_when_a_late_key_is_long() {
+    let Some(mut both) = tables() else {
+        return;
+    };
+    for keys in [
+        "n",
+        "(n % 100)::tinyint, n::smallint, date '2024-01-01' + g::int",
+        "substr(s, 39), g",
+        "substr(s, if(id % 2048 < 2000 or id < 6000, 39, 1))",
+    ] {
+        let query = format!(
+            "select {keys}, count(*), sum(n), avg(id), min(s) from t group by all order by all"
+        );
+        both.agrees(SPLIT_BYTES, &query);
+    }
+}
+
+#[test]
+fn many_groups_are_finished_in_turns_and_stay_whole() {
+    let tables = "create table t as select range // 3 near, range % 210000 far from range(700000);
+        copy t to 't.parquet' (row_group_size 690000)";
+    let Some(mut both) = Witnessed::new(tables, "create view t as from 't.parquet';") else {
+        return;
+    };
+    // The first task has more groups than one table of the combiner takes.
+    for key in ["near", "far"] {
+        let groups = format!("(select {key} k, count(*) n from t group by k)");
+        let query = format!("select count(*), sum(k * n * n)::bigint from {groups}");
+        let plan = both.plan(1 << 20, &query);
+        assert!(plan.contains("@0], 6"), "{plan}");
+        both.agrees(1 << 20, &query);
+    }
+}
+
+#[test]
+fn like_finds_its_pieces_in_order_and_without_overlap() {
+    let Some(mut both) = tables() else {
+        return;
+    };
+    for test in ["like '%é%1%1%'", "not like '%x%%9%'", "like '%9%x%'"] {
+        let query = format!("select count(*) from t where s {test}");
+        let plan = both.plan(SPLIT_BYTES, &query);
+        assert!(plan.contains("like_pieces"), "{plan}");
+        both.agrees(SPLIT_BYTES, &query);
+    }
+}

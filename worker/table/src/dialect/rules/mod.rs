@@ -13,6 +13,7 @@ pub(crate) mod integers;
 pub(crate) mod join_keys;
 pub(crate) mod joins;
 pub(crate) mod lateral;
+pub(crate) mod like_pieces;
 pub(crate) mod logarithms;
 pub(crate) mod lookups;
 pub(crate) mod lost_orders;

@@ -7,6 +7,7 @@ mod counted;
 mod filters;
 mod footer;
 mod int96;
+mod last_footer;
 mod probe;
 mod roles;
 mod rows;
@@ -32,7 +33,7 @@ use vivat_engine::{EngineError, InputReader, LocalFiles, WholeFile};
 
 use self::footer::{columns_of, for_decoder, rows_of};
 use super::findings::{Footers, TypedFileFacts};
-use super::scan::Opened;
+use super::scan::{Named, Opened};
 use super::{Findings, Inspection, Notes, Piece, Selection, no_table, on_thread};
 use crate::delta::read::Mapping;
 use crate::types::FileColumns;
@@ -42,6 +43,8 @@ use self::ahead::LaterGroups;
 pub(super) use self::ahead::{first_read, tail};
 pub(super) use self::filters::with_hints;
 pub(super) use self::int96::FarTimes;
+pub(super) use self::last_footer::LastFooter;
+use self::last_footer::SharedFooter;
 pub(super) use self::probe::Probe;
 pub(super) use self::rows::open;
 pub(super) use self::statistics::MergedStatistics;
@@ -161,7 +164,13 @@ impl ParquetFileReaderFactory for Readers {
             return Ok(Box::new(counted::CountedFile { rows }));
         }
         let (later, file) = (LaterGroups::new(&split), split.whole);
+        // A task has already asked a store for the footer, and must not wait for another's answer.
+        let decoded = match entry.extension::<Named>() {
+            Some(named) if !file.file.origin.is_remote() => named.last_footer.place(named.number),
+            Some(_) | None => Arc::default(),
+        };
         Ok(Box::new(Reader {
+            decoded,
             file,
             notes,
             mapping,
@@ -176,6 +185,7 @@ struct Reader {
     notes: Arc<Notes>,
     mapping: Option<Arc<Mapping>>,
     later: Option<LaterGroups>,
+    decoded: SharedFooter,
     /// A file of this machine stays open, and is read without another thread.
     local: Option<Box<dyn InputReader>>,
 }
@@ -187,6 +197,7 @@ impl Reader {
             notes: Arc::default(),
             mapping: mapping.cloned().map(Arc::new),
             later: None,
+            decoded: Arc::default(),
             local: None,
         }
     }
@@ -271,8 +282,13 @@ impl AsyncFileReader for Reader {
         options: Option<&'a ArrowReaderOptions>,
     ) -> BoxFuture<'a, Result<Arc<ParquetMetaData>, ParquetError>> {
         let read = async move {
-            let stored = self.stored_footer(options).await?;
-            let footer = for_decoder(stored, &self.file.file.display)?;
+            let decoded = self.decoded.clone();
+            let decode = async {
+                let stored = self.stored_footer(options).await?;
+                for_decoder(stored, &self.file.file.display)
+            };
+            let footer = decoded.get_or_try_init(|| decode).await?.clone();
+            self.notes.decoding(&self.file.file.display);
             if let Some(later) = &mut self.later {
                 later.footer = Some(footer.clone());
             }

@@ -75,6 +75,7 @@ impl Probe {
         let source = super::source(schema.clone(), schema.file_schema().clone())
             .downcast_ref::<ParquetSource>()?
             .with_predicate(self.source.filter()?)
+            .with_enable_page_index(false)
             .try_pushdown_projection(&ProjectionExprs::new(columns))
             .ok()??;
         let scan = FileScanConfigBuilder::from(self.scan.clone())

@@ -15,6 +15,7 @@ use datafusion::physical_plan::joins::utils::build_join_schema;
 use datafusion::physical_plan::projection::ProjectionExec;
 
 use crate::dialect::rules::decimals::is_decimal_operator;
+use crate::dialect::rules::like_pieces::LIKE_PIECES;
 use crate::stages::Plan;
 use crate::trees::RewriteTree;
 
@@ -136,7 +137,7 @@ pub(super) fn may_fail(plan: &Plan) -> bool {
             !(cast.cast_type().is_string() || is_of_number && is_wide)
         } else {
             expr.downcast_ref::<ScalarFunctionExpr>()
-                .is_some_and(|call| !is_decimal_operator(call.fun()))
+                .is_some_and(|call| !is_decimal_operator(call.fun()) && call.name() != LIKE_PIECES)
         })
     };
     let ended = plan.apply_expressions(&mut |expr| {

@@ -36,8 +36,8 @@ pub(super) use self::columns::{drops_unmatched, in_input_columns};
 pub(crate) use self::lists::KeyLists;
 pub(super) use self::place::add_key_filters;
 pub(super) use self::predicate::KeyTest;
-pub(super) use self::set::KeySet;
 use self::set::is_ordered;
+pub(super) use self::set::{GOLDEN_RATIO, KeySet};
 pub(super) use self::stage::add_stages;
 use super::{Node, Role};
 

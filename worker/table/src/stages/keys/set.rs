@@ -32,7 +32,7 @@ static BLOOM_MASKS: [u64; 256] = {
     masks
 };
 /// Its multiples spread evenly over all numbers.
-pub(super) const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
+pub(in crate::stages) const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// Returns true if [`keys_of`] keeps the order of this type's values.
 pub(super) fn is_ordered(data_type: &DataType) -> bool {
