@@ -40,6 +40,8 @@ const COLUMNS_PART: u64 = 4;
 const COLUMN_TASKS_MIN: u64 = 32;
 /// One turn of an aggregate reads about this part of a split.
 const TURN_PART: u64 = 32;
+/// Each turn asks all parts of its input again, so it reads at least about this much from each.
+const TURN_READ_BYTES_MIN: u64 = 64 << 10;
 /// A low guess for the size of a group between two stages.
 const GROUP_BYTES: u64 = 16;
 /// With more partitions, writing costs more than the turns gain.
@@ -226,9 +228,10 @@ impl Tuning {
         planned * (wanted / planned).max(1)
     }
 
-    /// Returns how many partitions of this size an aggregate reads in one turn.
-    pub(crate) fn partitions_per_turn(&self, partition_bytes: u64) -> usize {
-        let partitions = self.turn_bytes().div_ceil(partition_bytes.max(1));
+    /// Returns how many partitions of this size an aggregate reads in one turn from so many parts.
+    pub(crate) fn partitions_per_turn(&self, partition_bytes: u64, parts: usize) -> usize {
+        let turn_bytes = self.turn_bytes().max(parts as u64 * TURN_READ_BYTES_MIN);
+        let partitions = turn_bytes.div_ceil(partition_bytes.max(1));
         usize::try_from(partitions.min(TASKS_MAX.into())).unwrap_or(1)
     }
 

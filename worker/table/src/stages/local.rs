@@ -181,6 +181,15 @@ impl Local<'_> {
         })
     }
 
+    /// Returns an operator that reads all of a stage's output, up to the limit of `replaced`.
+    fn whole_stage(&self, replaced: &Plan, stage: u32) -> Result<Plan> {
+        let all = self.reader(replaced, vec![whole(self.parts(stage)?)]);
+        match replaced.fetch() {
+            Some(rows) => Ok(Arc::new(GlobalLimitExec::new(all, 0, Some(rows)))),
+            None => Ok(all),
+        }
+    }
+
     /// Returns an operator that reads some partitions of a stage's output.
     fn partitions(&self, replaced: &Plan, stage: u32, own: Range<usize>) -> Result<Plan> {
         let (parts, count) = (self.parts(stage)?.to_vec(), self.partitions_of(stage)?);
@@ -305,13 +314,7 @@ impl Builder<'_> {
                 let start = |partition: usize| parts.len() * partition / node.partitions();
                 local.reader(plan, vec![whole(&parts[start(own.start)..start(own.end)])])
             }
-            Role::Whole(stage) => {
-                let all = local.reader(plan, vec![whole(local.parts(stage)?)]);
-                match plan.fetch() {
-                    Some(rows) => Arc::new(GlobalLimitExec::new(all, 0, Some(rows))),
-                    None => all,
-                }
-            }
+            Role::Whole(stage) => local.whole_stage(plan, stage)?,
             Role::Merge(stage) => local.merge(plan, stage)?,
             Role::Boundaries(stage) => local.boundaries(stage)?,
             Role::Ranges { .. }

@@ -65,7 +65,8 @@ impl Local<'_> {
         let written = self.partitions_of(stage)?;
         let factor = written / node.partitions();
         let partition_bytes = self.stage_bytes(stage)? / written as u64;
-        let step = self.stages.tuning.partitions_per_turn(partition_bytes);
+        let tuning = self.stages.tuning;
+        let step = tuning.partitions_per_turn(partition_bytes, self.parts(stage)?.len());
 
         let end = own.end * factor;
         Ok((own.start * factor..end)

@@ -1,5 +1,7 @@
 //! Our faster ways to compute decimals, sums and ordered lists keep answers, types and errors.
 
+use std::sync::atomic::Ordering;
+
 use super::witness::Witnessed;
 use super::{Files, ONE_TASK};
 
@@ -158,6 +160,11 @@ fn many_groups_are_finished_in_turns_and_stay_whole() {
         assert!(plan.contains("@0], 6"), "{plan}");
         both.agrees(1 << 20, &query);
     }
+
+    // In a single turn, a task would gather only sampled indexes, its own indexes and its rows.
+    let ran = both.files.ran.borrow();
+    let gathers = ran.stages[1].read.gathers.load(Ordering::Relaxed);
+    assert!(gathers > 3 * u64::from(ran.tasks[1]), "{ran:?}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ use vivat_shared::attempt::counters::MAP_INPUT_RECORDS;
 use vivat_shared::details::TerminalResult;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
+use super::witness::Witnessed;
 use super::{Files, ONE_TASK};
 
 const MIB: u64 = 1 << 20;
@@ -306,6 +307,22 @@ fn tasks_share_the_footers_of_many_files_and_open_a_skipped_one_once() {
 
     files.put("t/day=300/p.parquet", "a,b\n1,2\n");
     files.refuses(query, "is csv");
+}
+
+#[test]
+fn tasks_of_a_process_read_the_footer_of_a_file_once() {
+    let table = "create table t as select range id, hash(range) noise from range(40000);
+        copy t to 't.parquet' (row_group_size 2048)";
+    let Some(mut both) = Witnessed::new(table, "create view t as from 't.parquet';") else {
+        return;
+    };
+    both.agrees(16 << 10, "select count(noise) from t where id = 5");
+
+    // The first task probes and scans. The footer tells the others that they have no such row.
+    let [_, by_tasks] = both.files.uses("t.parquet");
+    assert!(both.files.ran.borrow().tasks[0] > 2);
+    let opens: u64 = by_tasks.iter().map(|used| used.opens).sum();
+    assert!((1..=2).contains(&opens), "{by_tasks:?}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests `like '%time%out%'` by searching for its pieces, one after the other.
 //!
-//! Arrow does so only for a single piece. For more, it compiles a regular expression for each batch.
+//! Arrow does so only for one piece. For more, it compiles a regular expression for each batch.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(crate) const LIKE_PIECES: &str = "like_pieces";
 pub(crate) fn replace_in_filters(plan: LogicalPlan) -> Result<LogicalPlan> {
     let replaced = plan.rewrite_up_with_subqueries(|plan| match plan {
         LogicalPlan::Filter(_) => {
-            plan.map_expressions(|condition| condition.rewrite_up(|part| Ok(as_call(part))))
+            plan.rewrite_expressions(|condition| condition.rewrite_up(|part| Ok(as_call(part))))
         }
         _ => Ok(Transformed::no(plan)),
     });
