@@ -208,7 +208,7 @@ pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     session.register_function_rewrite(Arc::new(PlainDollars))?;
     // Gives all computed NaNs the same bits, so that they compare alike. `corrections.slt`
     session.register_function_rewrite(Arc::new(nan::OneNan))?;
-    // Makes 0 and -0 one value in windows and distinct aggregates. `order.slt`
+    // Makes 0 and -0 one value in windows and aggregates. `order.slt`
     session.register_function_rewrite(Arc::new(zeros::OneZero))?;
     // Keeps nulls out of a subquery whose condition repeats its `in`. `order.slt`
     session.register_function_rewrite(Arc::new(correlated_in::CorrelatedIn))?;
@@ -307,6 +307,10 @@ pub(crate) async fn physical_plan(
     // Makes `b.day <= a.day + 30` cheap for each pair. It follows the rules that estimate such a
     // condition. `test_ranges.py`
     let optimized = day_shifts::replace_in_joins(optimized)?;
+
+    // Makes an overflow of a sum of decimals an error. It follows the rules that add sums.
+    // `aggregates.rs`
+    let optimized = integers::check_decimal_sums(optimized)?;
 
     // The next four passes only save time for each row. They follow all rules that estimate or
     // simplify expressions, which do not know their calls. `aggregates.rs`

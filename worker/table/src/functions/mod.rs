@@ -2,6 +2,7 @@
 //! DuckDB's meaning. `dialect/syntax/rewrite/macros.rs` has all that an expression can.
 
 pub(crate) mod arithmetic;
+pub(crate) mod decimal_sum;
 pub(crate) mod frequencies;
 pub(crate) mod intervals;
 mod json;

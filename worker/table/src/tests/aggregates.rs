@@ -179,3 +179,64 @@ fn like_finds_its_pieces_in_order_and_without_overlap() {
         both.agrees(SPLIT_BYTES, &query);
     }
 }
+
+#[test]
+fn sum_of_decimals_is_exact_or_an_error() {
+    let rows: Vec<_> = (0..400).map(|id| format!("{id},{}", id % 2)).collect();
+    let table = format!("id,g\n{}\n", rows.join("\n"));
+    let files = Files::new(&[("t.csv", table.as_str())]);
+    // The two values are far apart, so with small splits only their merge overflows.
+    let from = "from (select *, if(id in (0, 398), 9e37::decimal(38, 0) - id, null) x
+        from 't.csv')";
+    for (sum, groups) in [
+        ("sum(x)", ""),
+        ("sum(-x)", "group by g"),
+        ("sum(x)", "group by rollup (id)"),
+        ("sum(distinct x), count(distinct g)", ""),
+        ("sum(x) over ()", ""),
+        ("sum(x) over (order by id)", ""),
+        ("sum(x) over (order by id rows 398 preceding)", ""),
+    ] {
+        files.refuses(&format!("select {sum} {from} {groups}"), "Overflow");
+    }
+    let short = "select sum(arrow_cast(id + 900000000, 'Decimal32(9, 0)')) from 't.csv'";
+    files.refuses(short, "Overflow");
+
+    let moving = format!("select sum(x) over (order by id rows 397 preceding) s {from}");
+    files.gives(
+        &format!("select max(s) - min(s) d from ({moving})"),
+        "d|398",
+    );
+    let filtered = "coalesce(sum(x) filter (where id > 0) - max(x), 7) d";
+    files.gives(
+        &format!("select {filtered} {from} group by g order by g"),
+        "d|-398|7",
+    );
+}
+
+#[test]
+fn negating_the_least_integer_is_an_error() {
+    let files = Files::new(&[("t.csv", "a,b\n-128,-9223372036854775807\n5,5\n")]);
+    for least in ["a::tinyint", "b - 1"] {
+        files.refuses(&format!("select -({least}) from 't.csv'"), "Overflow");
+    }
+    files.gives(
+        "select -a, -5 from 't.csv' order by -a",
+        "-a,-5|-5,-5|128,-5",
+    );
+    for test in [
+        "-(b - 1) > 3",
+        "3 < -(b - 1)",
+        "-(b - 1) not between -4 and 0",
+    ] {
+        files.gives(&format!("select a from 't.csv' where {test}"), "a|-128");
+    }
+}
+
+#[test]
+fn both_zeros_tie_in_the_order_of_an_aggregate() {
+    let files = Files::new(&[("t.csv", "id,sign\n1,1\n2,-1\n")]);
+    let query = "select array_to_string(list(id order by f, id), '-') a,
+        string_agg(id::text, '-' order by f, id) b from (select id, sign * 0e0 f from 't.csv')";
+    files.gives(query, "a,b|1-2,1-2");
+}

@@ -1,19 +1,21 @@
-//! Makes integers that overflow an error. DataFusion lets them wrap around.
+//! Makes an overflow of integers or of a sum an error. DataFusion lets them wrap around.
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DECIMAL256_MAX_PRECISION, DataType};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, Result};
+use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{
-    Aggregate, BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Projection,
-    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, Window, cast,
+    Aggregate, AggregateUDF, Between, BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan,
+    Projection, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, Window,
+    WindowFunctionDefinition, binary_expr, cast, lit,
 };
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::functions::arithmetic::Arithmetic;
+use crate::functions::decimal_sum::{DecimalSum, UNCHECKED_DIGITS_MAX};
 use crate::trees::RewritePlan;
 
 /// Holds the sum of more 64-bit integers than anybody has.
@@ -34,6 +36,26 @@ impl FunctionRewrite for CheckedArithmetic {
         schema: &DFSchema,
         _: &ConfigOptions,
     ) -> Result<Transformed<Expr>> {
+        // DataFusion checks the negation of a constant.
+        if let Expr::Negative(number) = &sum
+            && !matches!(**number, Expr::Literal(..))
+            && let Ok(result) = number.get_type(schema)
+            && result.is_signed_integer()
+        {
+            let zero = lit(ScalarValue::new_zero(&result)?);
+            let operands = [zero, cast(Expr::clone(number), result.clone())];
+            return Ok(Transformed::yes(checked_call(
+                Arithmetic::Minus,
+                operands,
+                result,
+            )));
+        }
+        if let Some(comparison) = mirrored(&sum)
+            && comparison.any_column_refs()
+        {
+            return Ok(Transformed::yes(comparison));
+        }
+
         let Expr::BinaryExpr(BinaryExpr { left, op, right }) = &sum else {
             return Ok(Transformed::no(sum));
         };
@@ -45,11 +67,48 @@ impl FunctionRewrite for CheckedArithmetic {
             return Ok(Transformed::no(sum));
         };
         let operands = [left, right].map(|operand| cast(Expr::clone(operand), result.clone()));
-        let checked = ScalarUDF::from(Checked {
-            operator,
-            signature: Signature::exact(vec![result; 2], Volatility::Immutable),
-        });
-        Ok(Transformed::yes(checked.call(operands.into())))
+        Ok(Transformed::yes(checked_call(operator, operands, result)))
+    }
+}
+
+fn checked_call(operator: Arithmetic, operands: [Expr; 2], result: DataType) -> Expr {
+    let checked = ScalarUDF::from(Checked {
+        operator,
+        signature: Signature::exact(vec![result; 2], Volatility::Immutable),
+    });
+    checked.call(operands.into())
+}
+
+/// Returns `x > -5` for `-x < 5`, because scans cannot skip rows by a call.
+fn mirrored(comparison: &Expr) -> Option<Expr> {
+    match comparison {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
+            let swapped = op.swap()?;
+            Some(binary_expr(opposite(left)?, swapped, opposite(right)?))
+        }
+        Expr::Between(range) => Some(Expr::Between(Between::new(
+            Box::new(opposite(&range.expr)?),
+            range.negated,
+            Box::new(opposite(&range.high)?),
+            Box::new(opposite(&range.low)?),
+        ))),
+        _ => None,
+    }
+}
+
+/// Returns `-5` for `5`, and `x` for the call that has replaced `-x`.
+fn opposite(integer: &Expr) -> Option<Expr> {
+    match integer {
+        Expr::Literal(ScalarValue::Int64(Some(value)), _) => value.checked_neg().map(lit),
+        Expr::ScalarFunction(call) if call.name() == "minus" => match &call.args[..] {
+            [Expr::Literal(zero, _), number]
+                if *zero == ScalarValue::new_zero(&zero.data_type()).ok()? =>
+            {
+                Some(number.clone())
+            }
+            _ => None,
+        },
+        _ => None,
     }
 }
 
@@ -128,14 +187,30 @@ impl AnalyzerRule for CheckedSums {
     }
 }
 
-/// Returns the calls with wide sums, or `None` if none of them adds integers or durations up.
+/// Returns the calls with wide sums, or `None` if none of them needs a wider type.
 fn widened(calls: &[Expr], input: &LogicalPlan) -> Option<Vec<Expr>> {
     let (mut calls, mut is_changed) = (calls.to_vec(), false);
-    for summed in calls.iter_mut().filter_map(summed) {
+    for (function, summed, is_distinct) in calls.iter_mut().filter_map(summed) {
         *summed = match summed.get_type(input.schema()) {
             // 64 bits of nanoseconds are only 292 years.
             Ok(DataType::Duration(_)) => cast(cast(summed.clone(), DataType::Int64), WIDE),
             Ok(data_type) if data_type.is_integer() => cast(summed.clone(), WIDE),
+            Ok(DataType::Decimal128(digits, places))
+                if is_distinct && may_wrap(function, digits) =>
+            {
+                cast(
+                    summed.clone(),
+                    DataType::Decimal256(DECIMAL256_MAX_PRECISION, places),
+                )
+            }
+            Ok(DataType::Decimal32(_, places) | DataType::Decimal64(_, places))
+                if function.name() == "sum" =>
+            {
+                cast(
+                    summed.clone(),
+                    DataType::Decimal128(UNCHECKED_DIGITS_MAX, places),
+                )
+            }
             _ => continue,
         };
         is_changed = true;
@@ -150,13 +225,50 @@ fn narrowed(wide: Expr, data_type: &DataType) -> Expr {
     }
 }
 
-/// Returns the argument of a call of `sum` or `avg`. The integers of `avg` are doubles by now.
-fn summed(call: &mut Expr) -> Option<&mut Expr> {
-    let adds = |name: &str| matches!(name, "sum" | "avg");
-    match call {
-        Expr::Alias(alias) => summed(&mut alias.expr),
-        Expr::AggregateFunction(call) if adds(call.func.name()) => call.params.args.first_mut(),
-        Expr::WindowFunction(call) if adds(call.fun.name()) => call.params.args.first_mut(),
-        _ => None,
-    }
+/// Gives an optimized plan our `sum` for long decimals, which is faster than a wider type.
+pub(crate) fn check_decimal_sums(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let checked = plan.rewrite_up_with_subqueries(|mut plan| {
+        let (calls, input) = match &mut plan {
+            LogicalPlan::Aggregate(aggregate) => (&mut aggregate.aggr_expr, &aggregate.input),
+            LogicalPlan::Window(window) => (&mut window.window_expr, &window.input),
+            _ => return Ok(Transformed::no(plan)),
+        };
+        let mut has_changed = false;
+        for (function, summed, is_distinct) in calls.iter_mut().filter_map(summed) {
+            if let Ok(DataType::Decimal128(digits, _)) = summed.get_type(input.schema())
+                && !is_distinct
+                && may_wrap(function, digits)
+            {
+                *function = Arc::new(AggregateUDF::from(DecimalSum(function.clone())));
+                has_changed = true;
+            }
+        }
+        Ok(Transformed::new_transformed(plan, has_changed))
+    });
+    Ok(checked?.data)
+}
+
+/// DataFusion's `avg` widens long decimals by itself.
+fn may_wrap(function: &AggregateUDF, digits: u8) -> bool {
+    function.name() == "sum" && digits > UNCHECKED_DIGITS_MAX
+}
+
+/// Returns the function and the argument of a call of `sum` or `avg`, and true if it is distinct.
+/// The integers of `avg` are doubles by now.
+fn summed(call: &mut Expr) -> Option<(&mut Arc<AggregateUDF>, &mut Expr, bool)> {
+    let (function, arguments, is_distinct) = match call {
+        Expr::Alias(alias) => return summed(&mut alias.expr),
+        Expr::AggregateFunction(call) => {
+            (&mut call.func, &mut call.params.args, call.params.distinct)
+        }
+        Expr::WindowFunction(call) => {
+            let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun else {
+                return None;
+            };
+            (function, &mut call.params.args, call.params.distinct)
+        }
+        _ => return None,
+    };
+    let adds = matches!(function.name(), "sum" | "avg");
+    adds.then_some((function, arguments.first_mut()?, is_distinct))
 }

@@ -62,6 +62,9 @@ impl FunctionRewrite for OneZero {
                 let keys = call.params.order_by.iter_mut().map(|key| &mut key.expr);
                 add_zero(keys.chain(call.params.args.first_mut()), schema)?
             }
+            Expr::AggregateFunction(call) => {
+                add_zero(all_but_last(&mut call.params.order_by), schema)?
+            }
             _ => false,
         };
         Ok(Transformed::new_transformed(expr, has_changed))

@@ -122,11 +122,11 @@ impl Call {
                 Arc::new(Int64Array::from_iter_values(counts))
             }
             Function::DecimalSum(argument, sum) => {
-                let sums = sums::<Decimal128Type>(&values(argument)?, starts, sum);
+                let sums = sums::<Decimal128Type>(&values(argument)?, starts, sum)?;
                 Arc::new(sums.with_data_type(data_type.clone()))
             }
             Function::FloatSum(argument, sum) => {
-                Arc::new(sums::<Float64Type>(&values(argument)?, starts, sum))
+                Arc::new(sums::<Float64Type>(&values(argument)?, starts, sum)?)
             }
         })
     }
@@ -137,14 +137,15 @@ fn sums<T: ArrowPrimitiveType>(
     values: &ArrayRef,
     starts: &Starts,
     sum: &mut Option<T::Native>,
-) -> PrimitiveArray<T> {
+) -> Result<PrimitiveArray<T>> {
     let rows = values.as_primitive::<T>().iter().zip(&starts.partitions);
-    rows.map(|(value, is_first)| {
+    let mut sums = PrimitiveArray::<T>::builder(values.len());
+    for (value, is_first) in rows {
         *sum = match (sum.filter(|_| !is_first), value) {
-            (Some(before), Some(value)) => Some(before.add_wrapping(value)),
+            (Some(before), Some(value)) => Some(before.add_checked(value)?),
             (before, value) => before.or(value),
         };
-        *sum
-    })
-    .collect()
+        sums.append_option(*sum);
+    }
+    Ok(sums.finish())
 }
