@@ -321,8 +321,9 @@ fn tasks_of_a_process_read_the_footer_of_a_file_once() {
     // The first task probes and scans. The footer tells the others that they have no such row.
     let [_, by_tasks] = both.files.uses("t.parquet");
     assert!(both.files.ran.borrow().tasks[0] > 2);
-    let opens: u64 = by_tasks.iter().map(|used| used.opens).sum();
-    assert!((1..=2).contains(&opens), "{by_tasks:?}");
+    // Each read of the footer takes the last 64 KiB.
+    let bytes: u64 = by_tasks.iter().map(|used| used.bytes).sum();
+    assert_eq!(bytes / (64 << 10), 1, "{by_tasks:?}");
 }
 
 #[test]
