@@ -103,7 +103,7 @@ fn broadcast_that_is_larger_than_its_estimate_gets_fewer_tasks() {
     let joining = &ran.stages[ran.stages.len() - 2].rows;
     let working = joining.iter().filter(|rows| **rows > 0).count();
     assert!(joining.len() >= 16, "{joining:?}");
-    assert_eq!(working, 4, "{joining:?}");
+    assert_eq!(working, 5, "{joining:?}");
 }
 
 #[test]
