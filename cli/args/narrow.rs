@@ -14,7 +14,7 @@ use super::sql::SqlArgs;
 
 /// Returns a grammar with the global flags, and with the first job command that the line names.
 ///
-/// That word may be something else, as in `--context sql top`. The grammar then refuses the line.
+/// The name may be a flag's value, as in `--context sql top`. The grammar then refuses the line.
 pub fn grammar(arguments: &[OsString]) -> Option<Command> {
     let mut words = arguments.iter().skip(1);
     let command = words.find_map(|word| match word.to_str()? {

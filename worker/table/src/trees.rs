@@ -16,11 +16,18 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 
 /// A physical operator, with all below it.
 pub(crate) type Plan = Arc<dyn ExecutionPlan>;
 
 type Rewritten<T> = Result<Transformed<T>>;
+
+/// Returns an operator with other inputs. The operator keeps its state, such as a dynamic filter.
+pub(crate) fn with_inputs(plan: Plan, inputs: Vec<Plan>) -> Result<Plan> {
+    let recompute = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
+    plan.replace_children(inputs, recompute)
+}
 
 /// Rewrites any plan or expression.
 pub(crate) trait RewriteTree: TreeNode {

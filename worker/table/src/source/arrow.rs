@@ -7,10 +7,10 @@ use std::io::{self, Read};
 use std::ops::Range;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch, UInt64Array, new_null_array};
+use datafusion::arrow::array::{ArrayRef, RecordBatch, UInt64Array, new_null_array};
 use datafusion::arrow::buffer::Buffer;
 use datafusion::arrow::compute::take;
-use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::ipc::convert::try_fb_to_schema;
 use datafusion::arrow::ipc::reader::{FileDecoder, read_footer_length};
@@ -26,7 +26,7 @@ use super::findings::{Footers, TypedFileFacts};
 use super::text::{self, Batches};
 use super::typed_rows::typed_file;
 use super::{Findings, Inspection, no_table};
-use crate::types::{FileColumns, conform, counterpart, decoded};
+use crate::types::{FileColumns, conform, counterpart, decoded, with_own_texts};
 
 const MAGIC: [u8; 6] = *b"ARROW1";
 /// A file ends with the length of its footer and the magic bytes.
@@ -125,12 +125,7 @@ fn scan(
 /// A slice would count against the task's memory with the size of its whole message.
 fn copied(column: &ArrayRef, rows: Range<usize>) -> Result<ArrayRef, ArrowError> {
     let indices = UInt64Array::from_iter_values(rows.map(|row| row as u64));
-    let copy = take(column, &indices, None)?;
-    Ok(match copy.data_type() {
-        DataType::Utf8View => Arc::new(copy.as_string_view().gc()),
-        DataType::BinaryView => Arc::new(copy.as_binary_view().gc()),
-        _ => copy,
-    })
+    take(column, &indices, None).map(with_own_texts)
 }
 
 /// Opens a file for a program that reads rows of text.

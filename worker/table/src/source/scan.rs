@@ -258,7 +258,8 @@ impl<'p> Scan<'p> {
                 may_guess: named.table.may_guess,
             };
             access.notes.guesses.add(&split);
-            let (mut entry, mut failure) = (entry.clone(), None);
+            let mut entry = entry.clone();
+            let mut failure = None;
             let row_count = named.row_count().filter(|_| only_counts);
             if row_count.is_some() {
                 entry.range = None;

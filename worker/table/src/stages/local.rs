@@ -8,7 +8,6 @@ use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue, exec_err, internal_datafusion_err, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::sorts::{
@@ -33,7 +32,7 @@ use crate::choices::range_join::with_optional_index;
 use crate::leaf::{Leaf, chained, one_batch};
 use crate::sink::Partitioner;
 use crate::source::{Access, Scan};
-use crate::trees::RewriteTree;
+use crate::trees::{RewriteTree, with_inputs};
 use crate::tuning::MemoryStrategy;
 
 type ExprRef = Arc<dyn PhysicalExpr>;
@@ -347,8 +346,7 @@ impl Builder<'_> {
         // The plan's own threshold would be shared with other tasks.
         let sort = node.plan.clone().reset_state()?;
         let input = self.below_sort(&node.children[0], own, sort::threshold(&sort))?;
-        let recompute = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
-        let sort = sort.replace_children(vec![input], recompute)?;
+        let sort = with_inputs(sort, vec![input])?;
         if self.local.stages.tuning.expects_enough_memory() {
             return Ok(sort::without_large_heap(sort));
         }
@@ -427,10 +425,7 @@ fn all_partitions(plan: &Plan) -> Vec<(Plan, usize)> {
 }
 
 fn with_children(plan: &Plan, children: Vec<Plan>) -> Result<Plan> {
-    let recompute = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
-    plan.clone()
-        .replace_children(children, recompute)?
-        .reset_state()
+    with_inputs(plan.clone(), children)?.reset_state()
 }
 
 fn first_partitions(plans: Vec<Plan>) -> Vec<(Plan, usize)> {

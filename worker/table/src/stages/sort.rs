@@ -9,9 +9,8 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array};
+use datafusion::arrow::array::{BooleanArray, RecordBatch, UInt32Array};
 use datafusion::arrow::compute::{concat_batches, filter_record_batch, take_record_batch};
-use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::row::{Row, RowConverter, Rows, SortField};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::utils::memory::RecordBatchMemoryCounter;
@@ -24,7 +23,6 @@ use datafusion::physical_expr::expressions::{
 };
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
@@ -32,6 +30,8 @@ use futures_util::{TryStreamExt, stream};
 
 use super::Plan;
 use crate::leaf::{Leaf, resumed};
+use crate::trees::with_inputs;
+use crate::types::with_own_texts;
 
 /// The rows, their copy in one batch, and their keys are in memory together.
 const COPIES: usize = 3;
@@ -157,10 +157,7 @@ async fn top_rows(
         batches.push(batch);
         if bytes > RESERVED_BYTES_MAX || reservation.try_resize(bytes).is_err() {
             let all = resumed(sort.input(), batches, input);
-            let recompute = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
-            return Arc::new(sort)
-                .replace_children(vec![all], recompute)?
-                .execute(0, task);
+            return with_inputs(Arc::new(sort), vec![all])?.execute(0, task);
         }
     }
 
@@ -198,13 +195,7 @@ fn best(
 
 /// Copies the texts of a batch, so that it does not keep those of dropped rows in memory.
 fn compacted(batch: &RecordBatch) -> Result<RecordBatch> {
-    let columns = batch.columns().iter().map(|column| -> ArrayRef {
-        match column.data_type() {
-            DataType::Utf8View => Arc::new(column.as_string_view().gc()),
-            DataType::BinaryView => Arc::new(column.as_binary_view().gc()),
-            _ => column.clone(),
-        }
-    });
+    let columns = batch.columns().iter().cloned().map(with_own_texts);
     Ok(RecordBatch::try_new(batch.schema(), columns.collect())?)
 }
 

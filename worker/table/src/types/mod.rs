@@ -9,6 +9,7 @@ mod unite;
 
 use std::sync::Arc;
 
+use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, TimeUnit};
 use parquet::errors::ParquetError;
 use parquet::schema::types::{Type, TypePtr};
@@ -24,6 +25,15 @@ pub(crate) const UUID_BYTES: i32 = 16;
 pub(crate) fn is_uuid(field: &Field) -> bool {
     *field.data_type() == DataType::FixedSizeBinary(UUID_BYTES)
         && field.extension_type_name() == Some(UUID.1)
+}
+
+/// Copies the texts of a column of views, so that it does not keep those of other rows in memory.
+pub(crate) fn with_own_texts(column: ArrayRef) -> ArrayRef {
+    match column.data_type() {
+        DataType::Utf8View => Arc::new(column.as_string_view().gc()),
+        DataType::BinaryView => Arc::new(column.as_binary_view().gc()),
+        _ => column,
+    }
 }
 
 /// Returns a field of nanoseconds as one of microseconds, and any other as it is.

@@ -26,7 +26,6 @@ use datafusion::common::{JoinType, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator, Projection};
 use datafusion::physical_expr::AcrossPartitions;
-use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 use datafusion::physical_plan::joins::NestedLoopJoinExec;
 use datafusion::physical_plan::joins::utils::{ColumnIndex, build_join_schema};
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
@@ -40,7 +39,7 @@ use futures_util::{TryStreamExt, stream};
 use self::bounds::Condition;
 pub(crate) use self::keyed::with_optional_index;
 use super::{Chooser, Rule, label};
-use crate::trees::{Plan, RewritePlan, RewriteTree};
+use crate::trees::{Plan, RewritePlan, RewriteTree, with_inputs};
 
 type ExprRef = Arc<dyn PhysicalExpr>;
 
@@ -161,11 +160,7 @@ impl RangeJoinExec {
     }
 
     fn replaced_over(&self, children: Vec<Plan>) -> Result<Plan> {
-        let recompute = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
-        self.replaced
-            .clone()
-            .replace_children(children, recompute)?
-            .reset_state()
+        with_inputs(self.replaced.clone(), children)?.reset_state()
     }
 
     /// Returns true if later operators may rely on which partition a row is in. A task has several

@@ -25,7 +25,7 @@ type ExprRef = Arc<dyn PhysicalExpr>;
 const PROBED_ROWS: usize = 8_192;
 /// Skipping pays if so many rows have at most one run that passes.
 const ROWS_PER_RUN_MIN: usize = 80;
-/// It also needs so many rows for each that passes.
+/// Skipping also needs so many rows for each that passes.
 const ROWS_PER_MATCH_MIN: usize = 4;
 
 /// A scan whose conditions do not filter its rows yet.

@@ -150,7 +150,8 @@ fn pack<const WORDS: usize>(columns: &[ArrayRef]) -> Option<Vec<[u64; WORDS]>> {
         {
             return None;
         }
-        let (data, width) = (column.to_data(), width(column.data_type())?);
+        let data = column.to_data();
+        let width = width(column.data_type())?;
         let values = &data.buffers()[0][data.offset() * width..];
         match width {
             1 => copy::<1, WORDS>(values, &mut keys, word),

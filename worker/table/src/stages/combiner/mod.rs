@@ -9,7 +9,7 @@ mod keys;
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch, UInt32Array};
+use datafusion::arrow::array::{Array, ArrayRef, RecordBatch, UInt32Array};
 use datafusion::arrow::compute::{concat, take};
 use datafusion::common::Result;
 use datafusion::execution::TaskContext;
@@ -17,7 +17,6 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::logical_expr::{EmitTo, GroupsAccumulator};
 use datafusion::physical_expr_common::utils::evaluate_expressions_to_arrays;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
-use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use futures_util::stream::BoxStream;
@@ -25,7 +24,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use self::keys::{GroupNumbers, Numbered};
 use crate::leaf::{Leaf, resumed};
-use crate::trees::Plan;
+use crate::trees::{Plan, with_inputs};
+use crate::types::with_own_texts;
 
 /// A table with more groups would gain little, because it leaves the processor's caches.
 const GROUPS_MAX: usize = 200_000;
@@ -111,11 +111,7 @@ impl Combiner {
         };
 
         let rest = resumed(self.aggregate.input(), refused, self.input);
-        let recompute = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
-        let rest = self
-            .aggregate
-            .replace_children(vec![rest], recompute)?
-            .execute(0, self.task)?;
+        let rest = with_inputs(self.aggregate, vec![rest])?.execute(0, self.task)?;
         Ok((groups.finish()?.chain(rest).boxed(), None))
     }
 }
@@ -180,11 +176,7 @@ impl Groups {
 
     fn keep_keys(&mut self, columns: &[ArrayRef], rows: &UInt32Array) -> Result<()> {
         for (column, kept) in columns.iter().zip(&mut self.keys) {
-            let mut values = take(column, rows, None)?;
-            // Views would keep the pages of their file in memory.
-            if let Some(texts) = values.as_string_view_opt() {
-                values = Arc::new(texts.gc());
-            }
+            let values = with_own_texts(take(column, rows, None)?);
             self.key_bytes += values.get_array_memory_size();
             kept.push(values);
         }

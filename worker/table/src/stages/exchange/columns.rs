@@ -69,7 +69,8 @@ enum Values {
 impl Source {
     /// Returns an error if the array lacks the type with which it will be decoded.
     pub(super) fn new(array: &ArrayRef, expected: &DataType) -> Result<Self> {
-        let (found, layout) = (array.data_type(), Layout::new(expected));
+        let found = array.data_type();
+        let layout = Layout::new(expected);
         let values = match layout {
             Layout::Ipc => Values::Ipc(array.clone()),
             Layout::Fixed { .. } | Layout::Variable if found != expected => {
@@ -284,7 +285,8 @@ impl Column {
             self.nulls.append_buffer(&NullBuffer::new(bitmap));
         }
 
-        let (start, stored_width) = (self.fixed.len(), usize::from(head & !HAS_NULLS));
+        let start = self.fixed.len();
+        let stored_width = usize::from(head & !HAS_NULLS);
         let stored = take(bytes, rows * stored_width)?;
         if stored_width == width {
             self.fixed.extend_from_slice(stored);

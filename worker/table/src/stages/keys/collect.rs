@@ -19,9 +19,9 @@ use crate::stages::{Local, Node, Plan, Stage};
 
 /// The fraction of a slot's memory for the keys of one source, while they are collected.
 const KEYS_DIVISOR: usize = 16;
-/// That for their lists, which are copied once.
+/// The fraction for their lists, which are copied once.
 const LISTS_DIVISOR: usize = 2 * KEYS_DIVISOR;
-/// That for one set.
+/// The fraction for one set.
 const SET_DIVISOR: usize = 64;
 /// All tasks of a scan wait for the one that collects their keys. So it reads at most this many
 /// times one partition of the scan. That takes about as long as a task would need to shuffle and
@@ -134,7 +134,8 @@ impl Local<'_> {
             && let Some((stage, _)) = self.stages.get(number)
             && stage.listed_keys.contains(&source.column)
         {
-            let (parts, count) = (self.parts(number)?, self.partitions_of(number)?);
+            let parts = self.parts(number)?;
+            let count = self.partitions_of(number)?;
             let bytes_max = bytes_max.min((self.memory_bytes / LISTS_DIVISOR) as u64);
             let Some(attachments) = self.fetcher.attachments(parts, count, bytes_max).await? else {
                 return Ok(None);
@@ -152,7 +153,9 @@ impl Local<'_> {
         Box::pin(self.read_keys(&mut node)).await?;
         let keys_max = self.memory_bytes / KEYS_DIVISOR / size_of::<i64>();
 
-        let (mut batches, mut keys, mut more) = (self.rows_of(&node)?, Vec::new(), Vec::new());
+        let mut batches = self.rows_of(&node)?;
+        let mut keys = Vec::new();
+        let mut more = Vec::new();
         while let Some(batch) = batches.try_next().await? {
             append_keys(batch.column(source.column), &mut more)?;
             more.dedup();

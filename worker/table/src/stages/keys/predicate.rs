@@ -28,7 +28,7 @@ const PASSING_PERCENT_MAX: usize = 75;
 /// Picking out this fraction of a batch is faster than testing all of it.
 const FEW_ROWS_DIVISOR: usize = 8;
 
-/// It is false only for rows that a set lacks.
+/// A condition that is false only for rows whose key a set lacks.
 #[derive(Debug)]
 pub(in crate::stages) struct KeyTest {
     columns: Vec<ExprRef>,

@@ -17,7 +17,6 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 use datafusion::physical_plan::windows::BoundedWindowAggExec;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, InputOrderMode, PhysicalExpr, PlanProperties,
@@ -26,7 +25,7 @@ use datafusion::physical_plan::{
 use self::calls::Call;
 use self::stream::Windows;
 use crate::inspect::has_expression;
-use crate::trees::{Plan, RewriteTree};
+use crate::trees::{Plan, RewriteTree, with_inputs};
 
 /// Replaces the window operators of `plan` that it can. `logical` is what the plan was made from.
 pub(crate) fn replace_windows(plan: Plan, logical: &LogicalPlan) -> Result<Plan> {
@@ -113,11 +112,7 @@ impl ExecutionPlan for RunningWindowExec {
     }
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
-        let recompute = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
-        let replaced = self
-            .replaced
-            .clone()
-            .replace_children(children, recompute)?;
+        let replaced = with_inputs(self.replaced.clone(), children)?;
         Ok(Self::from_plan(&replaced).unwrap_or(replaced))
     }
 
