@@ -321,9 +321,20 @@ async fn followers_of_a_process_that_ended_wait_for_its_lease_alone() {
     let term = cluster.status(leader).term;
     let killed_at = Instant::now();
     cluster.kill(leader).await;
+    // The wait ends when the election begins. If the machine stalls, both followers ask at once,
+    // and a split vote takes an election timeout more.
+    let has_new_term = |seat: &Seat| cluster.status(*seat).term > term;
+    let took = cluster
+        .until("an election", || {
+            let has_begun = cluster.nodes.keys().any(has_new_term);
+            has_begun.then(|| killed_at.elapsed())
+        })
+        .await;
     let next = cluster.leader().await;
-    let took = killed_at.elapsed();
-    eprintln!("another leader after {took:?}");
+    eprintln!(
+        "an election after {took:?}, and a leader after {:?}",
+        killed_at.elapsed()
+    );
     assert!(cluster.status(next).term > term);
     // The wait is the rest of the lease. The election timeout would double it.
     assert!(took > Duration::from_millis(2_500), "{took:?}");
