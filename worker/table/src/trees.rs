@@ -29,6 +29,11 @@ pub(crate) fn with_inputs(plan: Plan, inputs: Vec<Plan>) -> Result<Plan> {
     plan.replace_children(inputs, recompute)
 }
 
+/// Returns an operator with other inputs, and without the state of an earlier run.
+pub(crate) fn reset_with_inputs(plan: &Plan, inputs: Vec<Plan>) -> Result<Plan> {
+    with_inputs(plan.clone(), inputs)?.reset_state()
+}
+
 /// Rewrites any plan or expression.
 pub(crate) trait RewriteTree: TreeNode {
     /// Rewrites all nodes, children before their parent, like [`TreeNode::transform_up`].

@@ -32,7 +32,7 @@ use crate::choices::range_join::with_optional_index;
 use crate::leaf::{Leaf, chained, one_batch};
 use crate::sink::Partitioner;
 use crate::source::{Access, Scan};
-use crate::trees::{RewriteTree, with_inputs};
+use crate::trees::{RewriteTree, reset_with_inputs, with_inputs};
 use crate::tuning::MemoryStrategy;
 
 type ExprRef = Arc<dyn PhysicalExpr>;
@@ -286,12 +286,12 @@ impl Builder<'_> {
             Role::Each if let Some(stage) = turns::input_stage(node) => {
                 self.in_turns(node, stage, &own)?
             }
-            Role::Each => local.adapted(node, with_children(plan, each(&|_| own.clone())?)?)?,
+            Role::Each => local.adapted(node, reset_with_inputs(plan, each(&|_| own.clone())?)?)?,
             Role::Broadcast => {
                 let sides = each(&|side| if side == 0 { 0..1 } else { own.clone() })?;
-                local.adapted(node, with_children(plan, sides)?)?
+                local.adapted(node, reset_with_inputs(plan, sides)?)?
             }
-            Role::FirstTask if own.contains(&0) => with_children(plan, each(&|_| 0..1)?)?,
+            Role::FirstTask if own.contains(&0) => reset_with_inputs(plan, each(&|_| 0..1)?)?,
             Role::FirstTask => chained(plan, Vec::new()),
             Role::Interleave => chained(plan, first_partitions(each(&|_| own.clone())?)),
             Role::Union => chained(plan, first_partitions(self.united(children, own)?)),
@@ -336,7 +336,7 @@ impl Builder<'_> {
         let mut aggregates = Vec::new();
         for written in local.turns(node, stage, own)? {
             let rows = (local.watch)(local.partitions(&node.children[0].plan, stage, written)?);
-            aggregates.push((local.watch)(with_children(&node.plan, vec![rows])?));
+            aggregates.push((local.watch)(reset_with_inputs(&node.plan, vec![rows])?));
         }
         Ok(chained(&node.plan, first_partitions(aggregates)))
     }
@@ -358,7 +358,7 @@ impl Builder<'_> {
             (Role::Scan { .. }, _, hint) => self.scan(node, own, hint)?,
             (Role::Each, [input], Some(hint)) if is_row_by_row(&node.plan) => {
                 let hint = in_input_columns(hint, &node.plan, &input.plan);
-                with_children(&node.plan, vec![self.below_sort(input, own, hint)?])?
+                reset_with_inputs(&node.plan, vec![self.below_sort(input, own, hint)?])?
             }
             _ => return self.node(node, own),
         };
@@ -422,10 +422,6 @@ impl Builder<'_> {
 fn all_partitions(plan: &Plan) -> Vec<(Plan, usize)> {
     let partitions = 0..plan.output_partitioning().partition_count();
     partitions.map(|number| (plan.clone(), number)).collect()
-}
-
-fn with_children(plan: &Plan, children: Vec<Plan>) -> Result<Plan> {
-    with_inputs(plan.clone(), children)?.reset_state()
 }
 
 fn first_partitions(plans: Vec<Plan>) -> Vec<(Plan, usize)> {

@@ -39,7 +39,7 @@ use futures_util::{TryStreamExt, stream};
 use self::bounds::Condition;
 pub(crate) use self::keyed::with_optional_index;
 use super::{Chooser, Rule, label};
-use crate::trees::{Plan, RewritePlan, RewriteTree, with_inputs};
+use crate::trees::{Plan, RewritePlan, RewriteTree, reset_with_inputs};
 
 type ExprRef = Arc<dyn PhysicalExpr>;
 
@@ -160,7 +160,7 @@ impl RangeJoinExec {
     }
 
     fn replaced_over(&self, children: Vec<Plan>) -> Result<Plan> {
-        with_inputs(self.replaced.clone(), children)?.reset_state()
+        reset_with_inputs(&self.replaced, children)
     }
 
     /// Returns true if later operators may rely on which partition a row is in. A task has several
