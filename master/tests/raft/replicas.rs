@@ -307,6 +307,23 @@ async fn leader_that_gives_its_place_away_is_not_confirmed_any_more() {
 /// wait only for the lease, and not for the election timeout as well.
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_of_a_process_that_ended_wait_for_its_lease_alone() {
+    // The wait is the rest of the lease. The election timeout would double it.
+    let lease = Duration::from_millis(2_500)..Duration::from_millis(5_500);
+    // If the machine stalls, both followers ask at once, and a split vote takes an election timeout
+    // more. That may happen, but not in every election.
+    for _ in 0..3 {
+        let (began, ended) = time_election_after_kill().await;
+        eprintln!("an election after {began:?}, and a leader after {ended:?}");
+        assert!(lease.contains(&began), "{began:?}");
+        if lease.contains(&ended) {
+            return;
+        }
+    }
+    panic!("the followers split each vote");
+}
+
+/// Kills the leader of a new cluster. Returns the times until an election, and until a leader.
+async fn time_election_after_kill() -> (Duration, Duration) {
     let mut cluster = Cluster::new(3);
     cluster.timing = Timing {
         // The followers take turns, half of this apart. On a busy machine a vote needs some time.
@@ -321,24 +338,16 @@ async fn followers_of_a_process_that_ended_wait_for_its_lease_alone() {
     let term = cluster.status(leader).term;
     let killed_at = Instant::now();
     cluster.kill(leader).await;
-    // The wait ends when the election begins. If the machine stalls, both followers ask at once,
-    // and a split vote takes an election timeout more.
     let has_new_term = |seat: &Seat| cluster.status(*seat).term > term;
-    let took = cluster
+    let began = cluster
         .until("an election", || {
             let has_begun = cluster.nodes.keys().any(has_new_term);
             has_begun.then(|| killed_at.elapsed())
         })
         .await;
     let next = cluster.leader().await;
-    eprintln!(
-        "an election after {took:?}, and a leader after {:?}",
-        killed_at.elapsed()
-    );
     assert!(cluster.status(next).term > term);
-    // The wait is the rest of the lease. The election timeout would double it.
-    assert!(took > Duration::from_millis(2_500), "{took:?}");
-    assert!(took < Duration::from_millis(5_500), "{took:?}");
+    (began, killed_at.elapsed())
 }
 
 #[tokio::test(flavor = "multi_thread")]
