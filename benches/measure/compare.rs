@@ -1,6 +1,7 @@
 //! Compares the times of two binaries. This is the check that a change is no slower than a release.
 
 use crate::figures::ms;
+use crate::harness::binary;
 use crate::options::Options;
 use crate::pair::Pair;
 use crate::{control, hand_over, leader_kill, workloads};
@@ -27,7 +28,7 @@ pub fn run(options: &Options) {
     let names = &options.words_from(1);
     let old = options.old.clone().expect("compare needs --old BINARY");
     let runs = options.runs_asked.unwrap_or(RUNS_DEFAULT);
-    let pair = Pair::new([old, options.binary()], runs);
+    let pair = Pair::new([old, binary().to_owned()], runs);
     println!("medians of {runs} in ms, with the least and the most; goal: new <= {GOAL} x old");
     for name in if names.is_empty() { &ROWS[..] } else { names } {
         let [old, new] = match *name {

@@ -16,7 +16,9 @@
 //! `cargo bench --bench measure -- sql wide [pyspark] --tables DIR --queries DIR`
 //! `cargo bench --bench measure -- wide-jobs [JOB ...] [--size 256MiB] [--python P]`
 //! `cargo bench --bench measure -- programs [QUESTION ...] --tables DIR [--size 256MiB]`
-//! `cargo bench --bench measure -- compare [ROW ...] --old BINARY [--new BINARY] [--runs 9]`
+//! `cargo bench --bench measure -- compare [ROW ...] --old BINARY [--runs 9]`
+//!
+//! With `--new BINARY`, each measures that binary instead of the one of this build.
 //!
 //! They are run by hand, on a machine with nothing else to do. No test measures times. A benchmark
 //! fails if something happens that must not happen, but a missed goal is only printed. Without a
@@ -106,6 +108,9 @@ const ONLY_BY_NAME: [&str; 3] = ["sql", "programs", "compare"];
 
 fn main() {
     let options = Options::read(std::env::args().skip(1));
+    if let Some(new) = options.new.clone() {
+        harness::commands::BINARY.set(new).expect("nothing has run");
+    }
     match options.words.first().map(String::as_str) {
         Some("list") => list(),
         // A side of a workload, in a process of its own.

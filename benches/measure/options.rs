@@ -30,7 +30,7 @@ pub struct Options {
     pub python: Option<PathBuf>,
     /// The binary to compare with.
     pub old: Option<PathBuf>,
-    /// The binary that is compared with it, if it is not the one of this build.
+    /// The binary that is measured, if it is not the one of this build.
     pub new: Option<PathBuf>,
     /// A folder with a file for each table.
     pub tables: Option<PathBuf>,
@@ -76,12 +76,6 @@ impl Options {
         }
         assert!(options.runs() > 0, "--runs 0 measures nothing");
         options
-    }
-
-    /// Returns the binary that is measured.
-    pub fn binary(&self) -> PathBuf {
-        let built = || env!("CARGO_BIN_EXE_vivat").into();
-        self.new.clone().unwrap_or_else(built)
     }
 
     /// Returns the bytes of input of a workload.

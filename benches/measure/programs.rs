@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::harness::command_of;
+use crate::harness::{binary, command_of};
 use crate::memory;
 use crate::options::Options;
 
@@ -109,7 +109,7 @@ pub fn run(options: &Options) {
         .and_then(|it| it.canonicalize().ok());
     let tables = tables.expect("programs needs --tables with the tables of TPC-H");
     let bench = Bench {
-        binary: options.binary(),
+        binary: binary().to_owned(),
         folder: tempfile::tempdir().expect("a temporary directory"),
         runs: options.runs(),
     };

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::harness::{command_of, describe, parse};
+use crate::harness::{binary, command_of, describe, parse};
 use crate::options::Options;
 use crate::scale::Scaled;
 use crate::width::{self, SLOTS, Side};
@@ -33,7 +33,7 @@ struct Bench {
 pub fn run(options: &Options) {
     let names = options.words_from(1);
     let bench = Bench {
-        binary: options.binary(),
+        binary: binary().to_owned(),
         python: options.python.clone(),
         folder: tempfile::tempdir().expect("a temporary directory"),
         input_bytes: options.size(),

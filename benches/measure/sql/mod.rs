@@ -18,7 +18,7 @@ use vivat_testkit::proxy::Rule;
 use self::report::Measured;
 use crate::figures::Seconds;
 use crate::harness::network::Link;
-use crate::harness::{Cluster, Extras, JobView, Setup, Shape, command_of, describe, parse};
+use crate::harness::{Cluster, Extras, JobView, Setup, Shape, binary, command_of, describe, parse};
 use crate::memory;
 use crate::options::Options;
 
@@ -63,7 +63,7 @@ pub fn run(options: &Options) {
         tables: folder(&options.tables, "--tables"),
         queries: folder(&options.queries, "--queries"),
         python: options.python.clone().expect("sql needs --python"),
-        binary: options.binary(),
+        binary: binary().to_owned(),
         old: options.old.clone(),
         is_official: options.is_official,
         answers: tempfile::tempdir().expect("a temporary directory"),

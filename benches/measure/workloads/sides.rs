@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::inputs::Inputs;
 use super::rows::{DISTRIBUTED, Form, PEERS, Row, Tool};
-use crate::harness::{Cluster, command, describe, parse};
+use crate::harness::{Cluster, binary, command, describe, parse};
 use crate::memory;
 
 /// What a peer's script prints before the seconds that it took.
@@ -293,7 +293,7 @@ fn peer(python: &Path, script: &Path, cluster: &Cluster, inputs: &[PathBuf], out
     command.current_dir(cluster.dir()).stdin(Stdio::null());
     // Only our own script uses these. It must find no other cluster.
     command.env("PYTHONPATH", MODULE);
-    command.env("VIVAT_BINARY", env!("CARGO_BIN_EXE_vivat"));
+    command.env("VIVAT_BINARY", binary());
     command.env("XDG_CONFIG_HOME", cluster.dir());
     for name in ["VIVAT_CLUSTER", "VIVAT_CONTEXT"] {
         command.env_remove(name);

@@ -1,7 +1,8 @@
 //! Runs the binary as users do.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use super::Cluster;
@@ -9,6 +10,14 @@ use super::identities::CONFIG_HOME;
 
 /// Limit for one client command. The client itself gives up after 10 s without a leader.
 const COMMAND_DEADLINE: Duration = Duration::from_secs(300);
+
+/// The binary that [`binary`] returns. A benchmark may set it before the first call.
+pub static BINARY: OnceLock<PathBuf> = OnceLock::new();
+
+/// Returns the binary that is tested or measured: by default, the one of this build.
+pub fn binary() -> &'static Path {
+    BINARY.get_or_init(|| env!("CARGO_BIN_EXE_vivat").into())
+}
 
 impl Cluster {
     /// Runs a client command against this cluster.
@@ -44,7 +53,7 @@ fn output(command: Command, cluster: Option<&str>, args: &[&str]) -> Output {
 
 /// A command that runs the binary, without the caller's environment variables that could affect it.
 pub fn command(dir: &Path) -> Command {
-    command_of(Path::new(env!("CARGO_BIN_EXE_vivat")), dir)
+    command_of(binary(), dir)
 }
 
 /// Like [`command`], for another program.

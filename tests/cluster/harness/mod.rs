@@ -6,7 +6,7 @@
 //! [`Cluster::await_job`] poll a condition until a deadline. If it passes, they fail and
 //! print the last lines of all logs, as every failed test does.
 
-mod commands;
+pub mod commands;
 mod files;
 mod held_tasks;
 mod identities;
@@ -38,7 +38,7 @@ use vivat_client::{ClientOptions, LeaderClient};
 use vivat_testkit::failpoints::{Orders, VARIABLE};
 use vivat_testkit::files::copy;
 
-pub use commands::{command, command_of, describe, parse, vivat};
+pub use commands::{binary, command, command_of, describe, parse, vivat};
 pub use held_tasks::HeldTasks;
 pub use identities::{CONFIG_HOME, Identities};
 pub use job::{Job, assert_same_as_oracle, output_bytes};

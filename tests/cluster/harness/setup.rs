@@ -178,7 +178,7 @@ impl Setup {
 
     /// Returns the command that starts the process with this name, without its arguments.
     pub(super) fn command(&self, dir: &Path, name: &str) -> Command {
-        let tested = Path::new(env!("CARGO_BIN_EXE_vivat"));
+        let tested = super::binary();
         let binary = self.extras.binary.as_deref().unwrap_or(tested);
         let mut launchers = self.extras.worker_launchers.iter().enumerate();
         let launcher = launchers.find(|(index, _)| worker_name(*index) == name);
