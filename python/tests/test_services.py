@@ -114,3 +114,14 @@ def test_only_what_another_users_worker_cannot_open_is_copied(
 
     table.chmod(0o600)
     assert ask("each", "in", "--", "cat") == "n\na\n"
+
+
+def test_side_folder_with_a_private_file_stays_in_place(
+    foreign: tuple[vivat.Cluster, Path],
+) -> None:
+    cluster, folder = foreign
+    (folder / "lists").mkdir()
+    (folder / "lists/open").write_text("a\n")
+    (folder / "lists/private").touch(0o600)
+    words = ["each", "lists/open", "--side-file=all=lists", "--", "cat", "-", "all/open"]
+    assert run(folder, *cluster._flags, *words) == "a\na\n"

@@ -188,10 +188,10 @@ impl Load {
         let path = Path::new(&place.path);
         match path.metadata() {
             Ok(metadata) if metadata.is_dir() => Err(Failure::usage(format!(
-                "a side file is one file, and this is a directory: {}",
+                "the workers cannot read the side file {} here, and a directory cannot be uploaded",
                 place.display
             ))
-            .hint("name a file in it")),
+            .hint("name a file in it, or a directory that all workers see as file:///PATH")),
             Ok(metadata) => {
                 let bytes = metadata.is_file().then_some(metadata.len());
                 Ok(Self::one(path.to_owned(), &place.display, bytes))
