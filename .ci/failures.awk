@@ -23,6 +23,6 @@ END {
     for (i = 1; i <= count; i++) {
         while (block < blocks && i > ends[block]) block++
         printf "\nFAILED: %s\n%s", names[i], said[names[i]]
-        printf "  again: cargo test-crate %s -- --exact %s\n", targets[block], names[i]
+        printf "  again: cargo test-crate %s -- --include-ignored --exact %s\n", targets[block], names[i]
     }
 }
