@@ -11,6 +11,8 @@ use crate::scale::Scaled;
 /// advance last for seconds.
 const TASK_BYTES: Scaled<usize> = Scaled::new(4 * 1024 * 1024, 128 * 1024);
 const REDUCERS: &str = "2";
+/// The backup of a slow task would count as an attempt that a kill has restarted.
+pub const NO_BACKUPS: &str = "--speculation=off";
 /// Tasks of each job in the chain.
 const CHAIN_TASKS: Scaled<usize> = Scaled::new(500, 80);
 /// When a job has fewer tasks left, the next one is submitted.
@@ -36,7 +38,7 @@ pub fn submit(cluster: &Cluster, dir: &str, output: &str) -> String {
     let args = ["submit", "word-count", &inputs, "--output", output];
     // Larger than a file, so that each file is one task.
     let args = [&args[..], &["--split-size", "1GiB", "--reducers", REDUCERS]].concat();
-    cluster.submit_line(&args)
+    cluster.submit_line(&[&args[..], &[NO_BACKUPS]].concat())
 }
 
 const END_DEADLINE: Duration = Duration::from_secs(600);

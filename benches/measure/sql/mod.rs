@@ -19,6 +19,7 @@ use self::report::Measured;
 use crate::figures::Seconds;
 use crate::harness::network::Link;
 use crate::harness::{Cluster, Extras, JobView, Setup, Shape, binary, command_of, describe, parse};
+use crate::load::NO_BACKUPS;
 use crate::memory;
 use crate::options::Options;
 
@@ -277,6 +278,7 @@ impl Bench {
         let leader = before.leader().expect("it serves");
         let child = self
             .command(&self.binary, Some(cluster), line)
+            .args(worker.is_none().then_some(NO_BACKUPS))
             .spawn()
             .expect("it starts");
         thread::sleep(after);
