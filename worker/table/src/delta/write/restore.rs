@@ -170,11 +170,11 @@ impl Step<'_> {
         if report.changes_columns {
             actions += &metadata_line(self.log, &definition, now_ms);
         }
-        for (_, file) in present.iter().filter(|(key, _)| !wanted.contains_key(key)) {
+        for (_, file) in present.iter().filter(|(key, _)| !wanted.contains_key(*key)) {
             actions += &line("remove", &remove(file, now_ms, true));
             report.removed_files += 1;
         }
-        for (_, file) in wanted.iter().filter(|(key, _)| !present.contains_key(key)) {
+        for (_, file) in wanted.iter().filter(|(key, _)| !present.contains_key(*key)) {
             actions += &line("add", &add_again(file, &definition.partition_by));
             let named = FileAction::deserialize(file).map_err(KernelError::MalformedJson)?;
             needed_uris.extend(named.into_uris()?);
