@@ -2,6 +2,7 @@
 //! submitted.
 
 mod format;
+pub mod in_place;
 pub mod inputs;
 pub mod job_file;
 pub mod outages;

@@ -123,5 +123,10 @@ def test_side_folder_with_a_private_file_stays_in_place(
     (folder / "lists").mkdir()
     (folder / "lists/open").write_text("a\n")
     (folder / "lists/private").touch(0o600)
-    words = ["each", "lists/open", "--side-file=all=lists", "--", "cat", "-", "all/open"]
-    assert run(folder, *cluster._flags, *words) == "a\na\n"
+    command = ["--side-file=all=lists", "--", "cat", "-", "all/open"]
+    assert run(folder, *cluster._flags, "each", "lists/open", *command) == "a\na\n"
+
+    # The upload of a private input leaves the folder where it is.
+    (folder / "secret").write_text("b\n")
+    (folder / "secret").chmod(0o600)
+    assert run(folder, *cluster._flags, "each", "secret", *command) == "b\na\n"

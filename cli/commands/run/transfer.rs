@@ -76,12 +76,8 @@ impl Transfer {
         }
 
         let side_files = draft.side_files.iter().map(|(_, place)| place);
-        // An upload would be refused, and the job may not need the files that are private.
-        let has_side_folder = side_files
-            .clone()
-            .any(|place| is_movable(&place) && Path::new(&place.path).is_dir());
         let mut sources = draft.inputs.iter().chain(side_files).filter(is_movable);
-        if !has_side_folder && sources.any(|place| is_private(place, accounts, draft)) {
+        if sources.any(|place| is_private(place, accounts, draft)) {
             return Self::Everything;
         }
 
@@ -98,13 +94,11 @@ impl Transfer {
             && accounts.iter().all(|account| account.may_write(output))
         {
             Self::Nothing
-        } else if !draft.inputs.iter().any(|input| may_overlap(input, output)) {
-            Self::Output
-        } else if has_side_folder {
-            Self::Nothing
-        } else {
+        } else if draft.inputs.iter().any(|input| may_overlap(input, output)) {
             // Only the upload would know to skip the earlier result.
             Self::Everything
+        } else {
+            Self::Output
         }
     }
 }

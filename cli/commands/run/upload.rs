@@ -23,6 +23,7 @@ use crate::args::Print;
 use crate::args::data::PutArgs;
 use crate::commands::data::uploads::Uploads;
 use crate::commands::data::{self, Origin, Source, Sources};
+use crate::draft::in_place::side_folder_failure;
 use crate::draft::paths::{Location, LocationKind};
 use crate::draft::{Draft, piped};
 
@@ -187,11 +188,7 @@ impl Load {
     fn side_file(place: &Location) -> Result<Self, Failure> {
         let path = Path::new(&place.path);
         match path.metadata() {
-            Ok(metadata) if metadata.is_dir() => Err(Failure::usage(format!(
-                "the workers cannot read the side file {} here, and a directory cannot be uploaded",
-                place.display
-            ))
-            .hint("name a file in it, or a directory that all workers see as file:///PATH")),
+            Ok(metadata) if metadata.is_dir() => Err(side_folder_failure(place)),
             Ok(metadata) => {
                 let bytes = metadata.is_file().then_some(metadata.len());
                 Ok(Self::one(path.to_owned(), &place.display, bytes))
