@@ -37,8 +37,8 @@ pub fn submit(cluster: &Cluster, dir: &str, output: &str) -> String {
     let inputs = format!("{dir}/*.txt");
     let args = ["submit", "word-count", &inputs, "--output", output];
     // Larger than a file, so that each file is one task.
-    let args = [&args[..], &["--split-size", "1GiB", "--reducers", REDUCERS]].concat();
-    cluster.submit_line(&[&args[..], &[NO_BACKUPS]].concat())
+    let tasks = ["--split-size", "1GiB", "--reducers", REDUCERS, NO_BACKUPS];
+    cluster.submit_line(&[&args[..], &tasks].concat())
 }
 
 const END_DEADLINE: Duration = Duration::from_secs(600);

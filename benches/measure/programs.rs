@@ -2,9 +2,9 @@
 //! rows.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use crate::harness::{binary, command_of};
+use crate::harness::command;
 use crate::memory;
 use crate::options::Options;
 
@@ -95,7 +95,6 @@ const QUESTIONS: [Question; 6] = [
 ];
 
 struct Bench {
-    binary: PathBuf,
     folder: tempfile::TempDir,
     runs: usize,
 }
@@ -109,7 +108,6 @@ pub fn run(options: &Options) {
         .and_then(|it| it.canonicalize().ok());
     let tables = tables.expect("programs needs --tables with the tables of TPC-H");
     let bench = Bench {
-        binary: binary().to_owned(),
         folder: tempfile::tempdir().expect("a temporary directory"),
         runs: options.runs(),
     };
@@ -127,7 +125,7 @@ pub fn run(options: &Options) {
 impl Bench {
     /// Runs a command. Returns its seconds, and its peak memory in MiB.
     fn vivat(&self, words: &[&str]) -> (f64, u64) {
-        let mut command = command_of(&self.binary, self.folder.path());
+        let mut command = command(self.folder.path());
         let ended = memory::run(command.args(words).arg("--quiet"));
         (ended.took.as_secs_f64(), ended.peak_kib >> 10)
     }

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::harness::{binary, command_of, describe, parse};
+use crate::harness::{binary, command, command_of, describe, parse};
 use crate::options::Options;
 use crate::scale::Scaled;
 use crate::width::{self, SLOTS, Side};
@@ -23,7 +23,6 @@ const LINE_BYTES: u64 = 100;
 const WIDE_REDUCERS: Scaled<usize> = Scaled::new(SLOTS, 16);
 
 struct Bench {
-    binary: PathBuf,
     python: Option<PathBuf>,
     folder: tempfile::TempDir,
     input_bytes: u64,
@@ -33,12 +32,11 @@ struct Bench {
 pub fn run(options: &Options) {
     let names = options.words_from(1);
     let bench = Bench {
-        binary: binary().to_owned(),
         python: options.python.clone(),
         folder: tempfile::tempdir().expect("a temporary directory"),
         input_bytes: options.size(),
     };
-    let mut sides = width::start(&bench.binary, options.runs());
+    let mut sides = width::start(options.runs());
     for job in JOBS {
         if !names.is_empty() && !names.contains(&job) {
             continue;
@@ -95,10 +93,6 @@ fn succeed(command: &mut Command) -> std::process::Output {
 }
 
 impl Bench {
-    fn command(&self, program: &Path) -> Command {
-        command_of(program, self.folder.path())
-    }
-
     /// Writes the input of a job, and returns the arguments that name it.
     fn prepare(&self, job: &str) -> Vec<String> {
         let (kind, parameters) = match job {
@@ -109,10 +103,7 @@ impl Bench {
         };
         let input = self.folder.path().join(kind).display().to_string();
         let size = self.input_bytes.to_string();
-        succeed(
-            self.command(&self.binary)
-                .args(["gen", kind, "--size", &size, &input]),
-        );
+        succeed(command(self.folder.path()).args(["gen", kind, "--size", &size, &input]));
         let parameters = parameters.split_whitespace().map(str::to_owned);
         [input].into_iter().chain(parameters).collect()
     }
@@ -140,13 +131,13 @@ impl Bench {
 
     /// Runs a job, and returns its JSON.
     fn submit(&self, side: &Side, job: &str, arguments: &[String]) -> Value {
-        let python = self.python.as_ref().filter(|_| job == FLOW_JOB);
-        let mut command = command_of(python.unwrap_or(&self.binary), side.cluster.dir());
+        let python = self.python.as_deref().filter(|_| job == FLOW_JOB);
+        let mut command = command_of(python.unwrap_or(binary()), side.cluster.dir());
         command.env("VIVAT_CLUSTER", side.cluster.addresses());
         if python.is_some() {
             command
                 .env("PYTHONPATH", MODULE)
-                .env("VIVAT_BINARY", &self.binary);
+                .env("VIVAT_BINARY", binary());
             command.arg(FLOW);
         } else {
             command.args(["submit", job, "--wait", "-o", "json"]);

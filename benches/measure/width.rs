@@ -5,8 +5,6 @@
 //! - **Speed-up** is the processor time of the narrow plan, divided by the longest tasks of the
 //!   wide plan's stages, added up. It estimates what 256 slots could gain over one.
 
-use std::path::Path;
-
 use crate::figures::{Seconds, listed, medians, print_ratios, ratio_goal};
 use crate::harness::{Cluster, Extras, Shape};
 use crate::memory::family_cpu_seconds;
@@ -26,13 +24,11 @@ pub struct Side {
 }
 
 /// Starts the narrow side and the wide one.
-pub fn start(binary: &Path, runs: usize) -> [Side; 2] {
+pub fn start(runs: usize) -> [Side; 2] {
     [("narrow", REAL_WORKERS), ("wide", SLOTS)].map(|(name, slots)| {
         let extras = Extras {
             worker_args: vec!["--memory=2GiB".to_owned()],
             worker_log: Some("warn".to_owned()),
-            binary: Some(binary.to_owned()),
-            client: Some(binary.to_owned()),
             ..Extras::default()
         };
         let shape = Shape {

@@ -47,7 +47,6 @@ struct Bench {
     tables: PathBuf,
     queries: PathBuf,
     python: PathBuf,
-    binary: PathBuf,
     old: Option<PathBuf>,
     is_official: bool,
     answers: tempfile::TempDir,
@@ -64,7 +63,6 @@ pub fn run(options: &Options) {
         tables: folder(&options.tables, "--tables"),
         queries: folder(&options.queries, "--queries"),
         python: options.python.clone().expect("sql needs --python"),
-        binary: binary().to_owned(),
         old: options.old.clone(),
         is_official: options.is_official,
         answers: tempfile::tempdir().expect("a temporary directory"),
@@ -120,7 +118,7 @@ impl Bench {
         if OLD_ROWS.contains(&row) {
             self.old.as_ref().expect("this row needs --old BINARY")
         } else {
-            &self.binary
+            binary()
         }
     }
 
@@ -277,7 +275,7 @@ impl Bench {
         let before = cluster.await_status("a leader", |status| status.leader().is_some());
         let leader = before.leader().expect("it serves");
         let child = self
-            .command(&self.binary, Some(cluster), line)
+            .command(binary(), Some(cluster), line)
             .args(worker.is_none().then_some(NO_BACKUPS))
             .spawn()
             .expect("it starts");

@@ -13,7 +13,7 @@ const SPARK: &str = "pyspark-wide";
 const COLLECTS_KEYS: &str = "collect the keys of a join";
 
 pub(super) fn run(bench: &Bench, runs: usize, has_spark: bool) {
-    let mut sides = width::start(&bench.binary, runs);
+    let mut sides = width::start(runs);
     let mut spark = Vec::new();
     for run in 0..runs {
         for query in queries(bench) {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Output;
 
-use super::{Cluster, command_of};
+use super::{Cluster, binary, command_of};
 
 impl Cluster {
     /// Runs the binary in its own mount namespace, which makes it look like another machine.
@@ -11,8 +11,7 @@ impl Cluster {
     pub fn vivat_elsewhere(&self, args: &[&str]) -> Option<Output> {
         let run = |args: &[&str]| {
             let mut elsewhere = command_of(Path::new("unshare"), self.dir());
-            elsewhere.args(["--mount", env!("CARGO_BIN_EXE_vivat")]);
-            elsewhere.args(args);
+            elsewhere.arg("--mount").arg(binary()).args(args);
             elsewhere.env("VIVAT_CLUSTER", self.addresses()).output()
         };
         let works = run(&["--version"]).is_ok_and(|output| output.status.success());

@@ -11,7 +11,7 @@ use std::time::Instant;
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 use rustix::termios::{Winsize, tcgetattr, tcsetwinsize};
 
-use super::{Cluster, DEADLINE, POLL_INTERVAL, command_of};
+use super::{Cluster, DEADLINE, POLL_INTERVAL, binary, command_of};
 
 const SIZE: Winsize = Winsize {
     ws_row: 50,
@@ -43,7 +43,8 @@ impl Terminal {
         let stream = || Stdio::from(inner.try_clone().expect("descriptors can be copied"));
         // With `--ctty` it is the terminal that sends signals to the command, as for Ctrl-C.
         let child = command_of(Path::new("setsid"), cluster.dir())
-            .args(["--ctty", env!("CARGO_BIN_EXE_vivat")])
+            .arg("--ctty")
+            .arg(binary())
             .args(args)
             .env("VIVAT_CLUSTER", cluster.addresses())
             .env("XDG_STATE_HOME", cluster.dir())
