@@ -2,7 +2,6 @@
 //! submitted.
 
 mod format;
-pub mod in_place;
 pub mod inputs;
 pub mod job_file;
 pub mod outages;

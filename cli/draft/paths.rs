@@ -36,6 +36,11 @@ pub struct Location {
 }
 
 impl Location {
+    /// Returns true for a folder that only this machine has.
+    pub fn is_local_folder(&self) -> bool {
+        !self.everyone && Path::new(&self.path).is_dir()
+    }
+
     /// Resolves what was typed against a directory.
     ///
     /// # Errors

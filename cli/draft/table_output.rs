@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use vivat_files::output::delta::only_new_inputs;
 use vivat_files::source::delta::is_local_table;
 use vivat_shared::job::StepSpec;
 use vivat_shared::query::{DELETE_WHERE, MERGE_ON, NEWEST_BY};
@@ -109,5 +110,48 @@ impl Draft {
             .hint("name that table's own folder, or one beside it")),
             None => Ok(()),
         }
+    }
+
+    /// Returns the paths of this machine for which no upload can stand in: the Delta table that is
+    /// written, and the files of `--only-new`. Each has its failure, in case no worker can open it.
+    pub fn paths_needed_in_place(&self) -> Vec<(String, Failure)> {
+        let last = self.steps.last();
+        let Some(last) = last.filter(|_| self.table_output().is_some_and(|table| table.is_delta))
+        else {
+            return Vec::new();
+        };
+        let output = self.output.as_ref().map(|place| &*place.path);
+        let table = explained_table(last).or(output).unwrap_or_default();
+        let is_local = match explained_table(last) {
+            Some(place) => !vivat_shared::job::is_url(place),
+            // The query may read the table, too.
+            None => self
+                .files_of_this_host()
+                .any(|path| path == Path::new(table)),
+        };
+
+        let mut needed = Vec::new();
+        if is_local {
+            let failure =
+                Failure::usage(format!("the workers cannot reach the Delta table {table}")).hint(
+                    "name it as file:///PATH if every worker sees it, put it into an object store, \
+                 or start a worker here that may open it",
+                );
+            needed.push((table.to_owned(), failure));
+        }
+        for (input, is_only_new) in self
+            .inputs
+            .iter()
+            .zip(only_new_inputs(last, self.inputs.len()))
+        {
+            if is_only_new && !input.everyone {
+                let message = format!("--only-new: no worker can list `{}`", input.display);
+                let failure = Failure::usage(message).hint(
+                    "put the files into an object store, or start a worker here that may open them",
+                );
+                needed.push((input.path.clone(), failure));
+            }
+        }
+        needed
     }
 }

@@ -130,3 +130,31 @@ def test_side_folder_with_a_private_file_stays_in_place(
     (folder / "secret").write_text("b\n")
     (folder / "secret").chmod(0o600)
     assert run(folder, *cluster._flags, "each", "secret", *command) == "b\na\n"
+
+
+def test_input_that_is_also_a_side_folder_skips_the_earlier_result(
+    foreign: tuple[vivat.Cluster, Path],
+) -> None:
+    cluster, folder = foreign
+    (folder / "in").mkdir()
+    (folder / "in/words").write_text("a\n")
+    words = ["run", "word-count", "in", "--side-file=all=in", "--output=in/out", "--overwrite"]
+    for _ in range(2):
+        run(folder, *cluster._flags, *words)
+        assert "".join(part.read_text() for part in folder.glob("in/out/part-*")) == "a\t1\n"
+
+
+def test_workers_elsewhere_get_a_side_folder_only_by_its_url(
+    far_cluster: vivat.Cluster, tmp_path: Path
+) -> None:
+    lists = tmp_path / "lists"
+    lists.mkdir()
+    (lists / "words").write_text("a\n")
+
+    def count(side: str) -> str:
+        words = ["run", "word-count", "lists/words", f"--side-file=all={side}"]
+        return run(tmp_path, *far_cluster._flags, *words)
+
+    with pytest.raises(AssertionError, match=r"(?s)it is a folder.*file:///PATH"):
+        count("lists")
+    assert count(lists.as_uri()) == "a\t1\n"

@@ -156,7 +156,9 @@ fn dataset_name(upload: &Location) -> String {
 
 fn side_file_stamps(draft: &Draft) -> Vec<Stamp> {
     let local = draft.side_files.iter().filter(|(_, place)| !place.everyone);
-    local.map(|(_, place)| stamp(&place.path)).collect()
+    // The draft has no version of a folder, which stays in place.
+    let files = local.filter(|(_, place)| !place.is_local_folder());
+    files.map(|(_, place)| stamp(&place.path)).collect()
 }
 
 fn stamp(path: &str) -> Stamp {

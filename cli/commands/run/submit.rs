@@ -155,7 +155,7 @@ pub async fn upload_and_submit(
         None => (OutputLocation::Dataset { name: None }, None),
     };
     let brought = if needs_upload {
-        UploadScope::AllBut(&in_place)
+        upload_scope(client, draft, &in_place).await?
     } else {
         UploadScope::Piped
     };
@@ -184,6 +184,25 @@ async fn paths_in_place(client: &LeaderClient, draft: &Draft) -> Result<Vec<Stri
         }
     }
     Ok(paths)
+}
+
+/// Keeps the side folders out of an upload, if one worker can open them and the paths `in_place`.
+async fn upload_scope<'p>(
+    client: &LeaderClient,
+    draft: &Draft,
+    in_place: &'p [String],
+) -> Result<UploadScope<'p>, Failure> {
+    let folders = draft
+        .side_files
+        .iter()
+        .filter(|(_, place)| place.is_local_folder());
+    let paths = folders.map(|(_, place)| &place.path).chain(in_place);
+    let paths: Vec<&Path> = paths.map(Path::new).collect();
+    Ok(if needs_upload(client, &paths).await? {
+        UploadScope::AllBut(in_place)
+    } else {
+        UploadScope::AllButSideFoldersAnd(in_place)
+    })
 }
 
 /// Submits a job whose files need no upload.

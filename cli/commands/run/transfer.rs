@@ -76,6 +76,8 @@ impl Transfer {
         }
 
         let side_files = draft.side_files.iter().map(|(_, place)| place);
+        // A side folder cannot be uploaded, and the job may not need its private files.
+        let side_files = side_files.filter(|place| !place.is_local_folder());
         let mut sources = draft.inputs.iter().chain(side_files).filter(is_movable);
         if sources.any(|place| is_private(place, accounts, draft)) {
             return Self::Everything;

@@ -23,7 +23,6 @@ use crate::args::Print;
 use crate::args::data::PutArgs;
 use crate::commands::data::uploads::Uploads;
 use crate::commands::data::{self, Origin, Source, Sources};
-use crate::draft::in_place::side_folder_failure;
 use crate::draft::paths::{Location, LocationKind};
 use crate::draft::{Draft, piped};
 
@@ -35,6 +34,8 @@ const CUT_ANYWHERE: InputFormat = InputFormat::Fixed(1);
 pub enum UploadScope<'p> {
     /// All files but these, because no worker can read them all here.
     AllBut(&'p [String]),
+    /// The same, but side files that are folders stay too, because a worker can open them here.
+    AllButSideFoldersAnd(&'p [String]),
     /// Only piped data, because its copy is removed when this command ends.
     Piped,
 }
@@ -43,10 +44,18 @@ impl UploadScope<'_> {
     fn has(self, place: &Location) -> bool {
         let path = Path::new(&place.path);
         let is_wanted = match self {
-            Self::AllBut(in_place) => !in_place.iter().any(|kept| Path::new(kept) == path),
+            Self::AllBut(in_place) | Self::AllButSideFoldersAnd(in_place) => {
+                !in_place.iter().any(|kept| Path::new(kept) == path)
+            }
             Self::Piped => piped::is_piped(path),
         };
         is_wanted && !place.everyone
+    }
+
+    /// A side folder may also be an input, which is uploaded all the same.
+    fn has_side_file(self, place: &Location) -> bool {
+        let stays = matches!(self, Self::AllButSideFoldersAnd(_)) && place.is_local_folder();
+        self.has(place) && !stays
     }
 }
 
@@ -101,7 +110,7 @@ pub async fn upload(
         }
     }
     for (_, place) in &mut draft.side_files {
-        if brought.has(place) {
+        if brought.has_side_file(place) {
             let load = Load::side_file(place)?;
             *place = put(app, uploads, load, CUT_ANYWHERE).await?;
         }
@@ -188,7 +197,13 @@ impl Load {
     fn side_file(place: &Location) -> Result<Self, Failure> {
         let path = Path::new(&place.path);
         match path.metadata() {
-            Ok(metadata) if metadata.is_dir() => Err(side_folder_failure(place)),
+            Ok(metadata) if metadata.is_dir() => Err(Failure::usage(format!(
+                "the side file {} must be uploaded, but it is a folder",
+                place.display
+            ))
+            .hint(
+                "name a file in it, or write the folder as file:///PATH if every worker sees it",
+            )),
             Ok(metadata) => {
                 let bytes = metadata.is_file().then_some(metadata.len());
                 Ok(Self::one(path.to_owned(), &place.display, bytes))
