@@ -204,7 +204,12 @@ impl std::str::FromStr for SideFileArg {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let named = text.split_once('=').filter(|(name, _)| !name.contains('/'));
-        let own = text.rsplit('/').next().unwrap_or(text);
+        // A shell completes the name of a folder with a slash.
+        let own = text
+            .trim_end_matches('/')
+            .rsplit('/')
+            .next()
+            .unwrap_or(text);
         let (name, path) = named.unwrap_or((own, text));
         if name.is_empty() || path.is_empty() {
             return Err("the path of a file is needed, or NAME=PATH".to_owned());
@@ -242,7 +247,8 @@ mod tests {
         assert_eq!(parse("stop=lib/w.txt"), named("stop", "lib/w.txt"));
         assert_eq!(parse("./a=b.txt"), named("a=b.txt", "./a=b.txt"));
         assert_eq!(parse("m=s3://b/k?v=1"), named("m", "s3://b/k?v=1"));
-        for wrong in ["", "lib/", "=x", "x="] {
+        assert_eq!(parse("lib/"), named("lib", "lib/"));
+        for wrong in ["", "/", "=x", "x="] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }
     }

@@ -202,7 +202,8 @@ impl Load {
                 place.display
             ))
             .hint(
-                "name a file in it, or write the folder as file:///PATH if every worker sees it",
+                "write it as file:///PATH if every worker sees it, or name its files, \
+                 which the job then finds without the folder's name",
             )),
             Ok(metadata) => {
                 let bytes = metadata.is_file().then_some(metadata.len());
