@@ -110,7 +110,7 @@ fn create_and_unlink(root: &Path) -> io::Result<File> {
 /// Returns the problem that an error shows, if it shows one.
 fn describe(error: &io::Error) -> Option<String> {
     let errno = Errno::from_io_error(error);
-    if vivat_store::is_full(error) || errno.is_some_and(|errno| NOT_OF_THE_DISK.contains(&errno)) {
+    if vivat_disk::is_full(error) || errno.is_some_and(|errno| NOT_OF_THE_DISK.contains(&errno)) {
         None
     } else if errno == Some(Errno::ROFS) {
         Some("its disk is read-only".to_owned())

@@ -34,14 +34,13 @@ use std::time::Instant;
 use std::{fs, io};
 
 use parking_lot::{Mutex, MutexGuard};
-use vivat_disk::{FileLock, remove_file, remove_tree};
+use vivat_disk::{FileLock, is_full, remove_file, remove_tree};
 use vivat_engine::disk::{self, describe};
 use vivat_failpoint::point;
 use vivat_ground::Threads;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, ClusterId, JobId};
 use vivat_shared::job::is_url;
-use vivat_store::is_full;
 
 pub(crate) use checked::{ReadError, decode as decode_note, encode as encode_note};
 use disk_check::DiskCheck;

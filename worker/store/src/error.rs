@@ -225,15 +225,6 @@ impl StoreError {
     }
 }
 
-/// Returns true if the error says that space or quota is used up.
-#[must_use]
-pub fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
-}
-
 /// Returns true if the disk has failed, as opposed to an error of this process.
 pub(crate) fn is_disk_fault(error: &io::Error) -> bool {
     error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())

@@ -41,7 +41,7 @@ mod system;
 #[path = "portable.rs"]
 mod system;
 
-pub use error::{Damage, Limit, StoreError, is_full};
+pub use error::{Damage, Limit, StoreError};
 pub use format::{CHUNK_BYTES, FORMAT_VERSION};
 pub use open::Opened;
 pub use scrub::{ScrubDriver, ScrubStep, Scrubber, TokenBucket};

@@ -4,11 +4,12 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
+use vivat_disk::is_full;
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::BlockId;
 
 use super::{Entry, Shard, Store};
-use crate::error::{StoreError, is_full};
+use crate::error::StoreError;
 use crate::format::{self, CHUNK_BYTES, Footer};
 use crate::layout::shard_of;
 use crate::space::{Retention, block_charge};

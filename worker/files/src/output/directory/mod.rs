@@ -35,13 +35,13 @@ use std::sync::Arc;
 use std::thread;
 
 use parking_lot::Mutex;
+use vivat_disk::is_full;
 use vivat_engine::cpu;
 use vivat_engine::disk::describe;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{is_contained, part_name};
 use vivat_shared::details::UndeletedFiles;
 use vivat_shared::threads;
-use vivat_store::is_full;
 
 pub use self::calls::{is_mount_point, rename_no_replace};
 pub use self::mount::PlanTrace;

@@ -42,7 +42,7 @@ pub(in crate::output) fn probe(folder: &Path) -> io::Result<Abilities> {
             case_sensitive: step("can-tell-case").is_ok() && !stem.with_extension("A").exists(),
             exchange: exchange(&first, &second).unwrap_or(false),
             links: match hard_link(&first, &link) {
-                Err(error) if vivat_store::is_full(&error) => return Err(error),
+                Err(error) if vivat_disk::is_full(&error) => return Err(error),
                 linked => linked.is_ok(),
             },
         })
