@@ -219,7 +219,7 @@ fn released_variables_and_counters_have_their_names() {
     let names = [
         ("cli", r#""(VIVAT_[A-Z_]+)""#),
         ("worker/src", r#""(VIVAT_[A-Z_]+)""#),
-        ("worker/exec/src", r#""((?:VIVAT|mapreduce)_[A-Za-z_]+)""#),
+        ("engine/exec/src", r#""((?:VIVAT|mapreduce)_[A-Za-z_]+)""#),
         (
             "shared/src/attempt",
             r#"pub const [A-Z_]+: &str = "([a-z.]+)";"#,

@@ -1,7 +1,7 @@
 //! Runs every program on a cluster whose workers, and then whose leaders, die in one job
 //! after another. Each time the output equals the oracle's byte for byte (S2, S7).
 //!
-//! `worker/programs/tests/combinations.rs` tests all combinations of the settings that need
+//! `engine/programs/tests/combinations.rs` tests all combinations of the settings that need
 //! no cluster. Here the settings alternate from job to job: the number of reducers, the size
 //! of splits, the compression of segments (which differs between workers and changes when one
 //! restarts), the point at which a process dies, and whether its segments survive. Workers

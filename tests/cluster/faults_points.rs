@@ -248,7 +248,7 @@ fn serving_a_block_may_fail_panic_or_kill_and_its_reader_gets_the_bytes() {
 #[test]
 fn no_place_in_the_sources_is_left_out() {
     let mut found = BTreeSet::new();
-    for dir in ["worker/src", "worker/engine/src", "worker/files/src"] {
+    for dir in ["worker/src", "engine/src", "files/src"] {
         found.extend(points_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join(dir)));
     }
     let tried = [

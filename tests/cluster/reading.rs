@@ -52,7 +52,7 @@ const STATUSES: &[&str] = &[
     "aggregate=sum(bytes)",
 ];
 
-const PARQUET: &[u8] = include_bytes!("../../worker/engine/tests/samples/types.parquet");
+const PARQUET: &[u8] = include_bytes!("../../engine/tests/samples/types.parquet");
 const PRICES: &[&str] = &[
     "group-by",
     "--format",

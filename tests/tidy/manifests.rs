@@ -32,7 +32,7 @@ const NETWORK: &[&str] = &[
 /// A crate, the dependencies that it must not have, and the reason. A trailing `*`
 /// matches every name that starts this way.
 const MUST_NOT_USE: [(&str, &[&str], &str); 10] = [
-    ("worker/exec", NETWORK, "commands are run without a runtime"),
+    ("engine/exec", NETWORK, "commands are run without a runtime"),
     (
         "shared",
         &["vivat-*", "tokio*", "tonic*", "openraft", "sled"],
@@ -56,11 +56,11 @@ const MUST_NOT_USE: [(&str, &[&str], &str); 10] = [
         "programs know no network",
     ),
     (
-        "worker/engine",
+        "engine",
         NETWORK,
         "the engine is synchronous and knows no network",
     ),
-    ("worker/programs", NETWORK, "programs are plain functions"),
+    ("engine/programs", NETWORK, "programs are plain functions"),
     ("worker/store", NETWORK, "the store is files and checksums"),
     (
         "master",
@@ -97,8 +97,8 @@ const OWNED: [(&str, &str); 7] = [
     ("sled", "master"),
     ("protox", "proto"),
     ("clap", ""),
-    ("landlock", "worker/exec"),
-    ("seccompiler", "worker/exec"),
+    ("landlock", "engine/exec"),
+    ("seccompiler", "engine/exec"),
 ];
 
 /// Crates that take long to build or to link, and the only folders whose code or tests may need
@@ -107,7 +107,7 @@ const LEAVES: [(&str, &[&str]); 5] = [
     ("vivat-table", &[""]),
     ("vivat", &["tests/decoders", "data/examples/own-program"]),
     ("vivat-decoders", &["tests/features", "fuzz"]),
-    ("datafusion", &["worker/table"]),
+    ("datafusion", &["sql"]),
     (
         "vivat-master",
         &["", "cli/lite", "tests/decoders", "tests/system"],
@@ -316,7 +316,7 @@ mod tests {
     #[test]
     fn an_engine_that_knows_the_network_is_refused() {
         let text = "[target.'cfg(unix)'.dependencies]\ntonic-prost = \"1\"\n";
-        assert_eq!(violations("worker/engine/Cargo.toml", text).len(), 1);
+        assert_eq!(violations("engine/Cargo.toml", text).len(), 1);
     }
 
     #[test]

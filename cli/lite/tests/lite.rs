@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use vivat_shared::features::LACKS_TABLES;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-const PARQUET: &str = "worker/engine/tests/samples/types.parquet";
+const PARQUET: &str = "engine/tests/samples/types.parquet";
 const SIDES: &str = "-p left=*.csv -p right=*.parquet -p left-columns=WL";
 const DELTA: &str = "tests/released/delta-0.4.0/table";
 

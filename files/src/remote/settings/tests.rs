@@ -156,7 +156,7 @@ fn no_text_of_a_profile_panics_or_is_quoted() {
 
 #[test]
 fn manual_names_only_settings_that_exist() {
-    let manual = include_str!("../../../../../docs/store-settings.md");
+    let manual = include_str!("../../../../docs/store-settings.md");
     let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     for scheme in [Scheme::S3, Scheme::Google, Scheme::Azure] {
         for word in manual.split(|letter: char| !is_in_name(letter)) {

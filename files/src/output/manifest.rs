@@ -233,7 +233,8 @@ mod tests {
     /// `worker/tests/released/README.md` says how this output was made.
     #[test]
     fn output_of_0_1_0_names_its_job_and_parts() {
-        let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released/0.1.0/counts");
+        let released =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../worker/tests/released/0.1.0/counts");
         let manifest = Manifest::read(&released).unwrap().unwrap();
         assert_eq!(manifest.tag(), "cae592ff-job-1");
         for part in manifest.parts() {
