@@ -68,10 +68,13 @@ mod app;
 mod args;
 mod commands;
 mod config;
+mod datasets;
 mod draft;
 pub mod formats;
 mod process;
 mod requirements;
+mod results;
+mod submission;
 #[cfg(test)]
 #[cfg(not(lite))]
 mod surface_tests;

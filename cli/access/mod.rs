@@ -3,4 +3,5 @@
 pub mod connection;
 pub mod identity;
 pub mod joining;
+pub mod level;
 pub mod masters;

@@ -253,3 +253,23 @@ async fn delay_lines(client: &LeaderClient, job: JobId) -> Vec<String> {
         .map(|line| worker_names::in_text(line, &names))
         .collect()
 }
+
+/// Returns the job in its final state. If it has not ended, returns a failure that says that the
+/// job keeps running.
+///
+/// # Errors
+///
+/// Exit 124 after the timeout, 130 after Ctrl-C.
+pub fn end_of(job: JobId, timeout: Option<TimeSpan>, ended: Ended) -> Result<JobView, Failure> {
+    let again = format!("the job keeps running; `vivat job wait {job}` waits again");
+    match ended {
+        Ended::Final(view) => Ok(*view),
+        Ended::TimedOut => Err(Failure::timeout(format!(
+            "{job} has not ended within {}",
+            timeout.unwrap_or_default()
+        ))
+        .hint(again)),
+        Ended::Interrupted => Err(Failure::interrupted(format!("no longer waiting for {job}"))
+            .hint(format!("{again}, `vivat job cancel {job}` ends it"))),
+    }
+}

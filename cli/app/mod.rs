@@ -1,8 +1,10 @@
 //! How a command was called, and its output to standard output and standard error.
 
 pub mod confirm;
+pub mod ended_job;
 pub mod follow;
 pub mod logs;
+pub mod page_server;
 pub mod progress;
 pub mod screen;
 pub mod table;

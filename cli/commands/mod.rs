@@ -7,6 +7,7 @@ mod config_view;
 mod data;
 mod describe;
 mod dev;
+mod each;
 mod r#gen;
 mod health;
 mod job;
@@ -15,13 +16,13 @@ mod mrjob;
 mod node;
 mod program;
 mod relay;
-mod result;
 mod run;
 mod schedule;
 mod service;
 mod share;
 #[cfg_attr(lite, path = "../lite/sql.rs")]
 mod sql;
+mod submit;
 mod top;
 mod ui;
 mod value;
@@ -50,9 +51,9 @@ pub async fn dispatch(app: &App, command: Command, given: &FlagSources<'_>) -> R
     }
     match command {
         Command::Run(args) => run::run(app, args, given).await,
-        Command::Submit(args) => run::submit::submit(app, args, given).await,
+        Command::Submit(args) => submit::submit(app, args, given).await,
         Command::Sql(args) => sql::sql(app, &args, given).await,
-        Command::Each(args) => run::each::each(app, *args, given).await,
+        Command::Each(args) => each::each(app, *args, given).await,
         Command::Describe(args) => describe::describe(app, args).await,
         Command::Mrjob(args) => mrjob::mrjob(app, *args, given).await,
         Command::Job { command } => job::job(app, command, given).await,

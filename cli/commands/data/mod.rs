@@ -1,18 +1,7 @@
 //! `vivat data ...`
 
 mod check;
-mod cutting;
-mod get;
 mod prune;
-mod put;
-mod sources;
-mod table;
-pub mod uploads;
-
-pub use get::{Download, cat, download, get, starts_with};
-pub use put::{put, put_sources};
-pub use sources::{Origin, Source, Sources};
-pub use table::{fetch_parts, get_table};
 
 use vivat_client::data::DatasetView;
 use vivat_view::data::{self as form, Block, Dataset};
@@ -26,6 +15,7 @@ use crate::app::confirm::confirm;
 use crate::app::table::{Column, number, or_dash, text};
 use crate::args::data::DataCommand;
 use crate::commands::share;
+use crate::datasets::{cat, get, get_table, put};
 use crate::draft::outages::wait_for_stores;
 use crate::draft::secrets::{NamedSecrets, SecretSource};
 

@@ -24,9 +24,9 @@ use vivat_view::failure::{Failure, exit};
 
 use crate::access::identity;
 use crate::app::App;
+use crate::app::page_server::{PageServer, serve_in_background};
 use crate::app::table::{TextTable, number, text};
 use crate::args::process::DevArgs;
-use crate::commands::ui::{PageServer, serve_in_background};
 use crate::process::signals::Interrupt;
 use crate::process::temporary::TemporaryDir;
 use crate::process::terminal::note;

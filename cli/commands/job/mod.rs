@@ -30,13 +30,12 @@ use crate::app::progress::Progress;
 use crate::app::table::{TextTable, number, text};
 use crate::args::job::JobCommand;
 use crate::args::{FlagSources, Print};
-use crate::commands::run::repeat;
 use crate::commands::share;
 use crate::draft::request::Request;
+use crate::submission::repeat;
 
-pub use curve::table as rounds_table;
-pub use show::{find, summary};
-pub use wait::{end_of, wait_for};
+pub use show::find;
+pub use wait::wait_for;
 
 /// Runs the command.
 pub async fn job(app: &App, command: JobCommand, given: &FlagSources<'_>) -> Result<(), Failure> {

@@ -25,11 +25,11 @@ use vivat_view::query::{is_query, other_format};
 
 use crate::app::App;
 use crate::args::job::{OutputArgs, ResultFormat};
-use crate::commands::data;
-use crate::commands::result::aligned::{self, Style};
-use crate::commands::result::parts;
-use crate::commands::result::table_file::{self, StoredTable};
+use crate::datasets;
 use crate::draft::outages::wait_for_stores;
+use crate::results::aligned::{self, Style};
+use crate::results::parts;
+use crate::results::table_file::{self, StoredTable};
 
 /// A result is fetched whole before a terminal shows it as a table.
 const SHOWN_BYTES_MAX: u64 = 256 << 20;
@@ -65,7 +65,7 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
     if args.output_format.is_none() && !is_shown(&view, last)? {
         check_parts(&view, spec.as_ref())?;
         return match view.output.strip_prefix(SCHEME) {
-            Some(dataset) => data::cat(app, dataset).await,
+            Some(dataset) => datasets::cat(app, dataset).await,
             None if is_url(&view.output) => parts::print_objects(&view.output).await,
             None => parts::print_parts(Path::new(&view.output_path)),
         };
@@ -77,7 +77,7 @@ pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Resul
     }
     let scratch = table_file::scratch()?;
     let parts = match view.output.strip_prefix(SCHEME) {
-        Some(dataset) => data::fetch_parts(app, dataset, scratch.path()).await?,
+        Some(dataset) => datasets::fetch_parts(app, dataset, scratch.path()).await?,
         None if is_url(&view.output) => parts::fetch_objects(&view.output, scratch.path()).await?,
         None => parts::parts(Path::new(&view.output_path))?,
     };

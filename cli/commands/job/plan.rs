@@ -20,14 +20,14 @@ use crate::app::App;
 use crate::app::table::facts;
 use crate::args::FlagSources;
 use crate::args::job::PlanArgs;
-use crate::commands::run::embedded;
-use crate::commands::run::transfer::{Attendance, Transfer};
 use crate::draft::reading::reading_of;
 use crate::draft::{Draft, paths, sharing};
+use crate::submission::embedded;
+use crate::submission::transfer::{Attendance, Transfer};
 
 /// Prints the plan.
 pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    crate::commands::run::each::take_command(&mut args)?;
+    crate::submission::each::take_command(&mut args)?;
     let draft = Draft::sized(app, args.what, &args.job, given, &paths::current_dir()?).await?;
     let client = match &app.cluster {
         Some(_) => Some(app.client()?),

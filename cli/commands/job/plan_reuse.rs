@@ -10,9 +10,9 @@ use vivat_view::failure::Failure;
 use vivat_view::quantity::counted;
 
 use super::plan::is_left_to_workers;
-use crate::commands::run::fit::replaced_dataset;
 use crate::draft::paths::LocationKind;
 use crate::draft::{Draft, build_program};
+use crate::submission::fit::replaced_dataset;
 
 /// Each reason with its field in JSON and its words. The last three let no input run.
 const REASONS: [(Reason, &str, &str); 9] = [

@@ -7,12 +7,13 @@ use vivat_shared::job::OutputLocation;
 use vivat_view::failure::Failure;
 use vivat_view::format;
 
-use super::{summary, wait_for};
+use super::wait_for;
 use crate::app::App;
+use crate::app::ended_job::summary;
 use crate::app::progress::Progress;
 use crate::args::job::RetryArgs;
-use crate::commands::data::uploads;
-use crate::commands::run::repeat::once_key;
+use crate::datasets::uploads;
+use crate::submission::repeat::once_key;
 
 /// Retries, and waits when asked to.
 pub async fn retry(app: &App, client: &LeaderClient, args: RetryArgs) -> Result<(), Failure> {

@@ -4,20 +4,18 @@ use std::collections::BTreeSet;
 
 use comfy_table::{Cell, Color};
 use vivat_client::{JobPage, LeaderClient};
-use vivat_shared::attempt::counters;
-use vivat_shared::details::{Inputs, LoadFiles, TableCommit, WrittenFiles};
 use vivat_shared::failed_inputs::lacks_inputs;
 use vivat_shared::ids::JobId;
 use vivat_shared::job_query::JobQuery;
 use vivat_shared::shown::{shown_lines, thousands};
 use vivat_shared::view::JobView;
 use vivat_view::cluster::not_stored;
-use vivat_view::failed_inputs::{self, InputCounts};
+use vivat_view::failed_inputs;
 use vivat_view::failure::Failure;
 use vivat_view::job::Job;
 use vivat_view::progress::{in_list, maps_and_reduces};
-use vivat_view::quantity::{ByteSize, TimeSpan, counted};
-use vivat_view::{compat, details, format, job_text, stages};
+use vivat_view::quantity::TimeSpan;
+use vivat_view::{compat, format, job_text};
 
 use crate::app::App;
 use crate::app::table::{Column, facts, number, or_dash, state, text};
@@ -130,74 +128,4 @@ pub async fn show(app: &App, client: &LeaderClient, id: JobId) -> Result<(), Fai
         text += &format!("\nhint: {}", failure.hint);
     }
     app.show(&job, id, &shown_lines(&text))
-}
-
-/// Summarises a job that succeeded, in one line. A load or a training has a second one.
-pub fn summary(job: &JobView) -> String {
-    let took = TimeSpan(format::took(job).unwrap_or_default());
-    let input = ByteSize(job.input_bytes);
-    // The counts of tasks are those of the last step, which may not have read the input.
-    let sum = |name| job.counters.get(name).copied().unwrap_or_default();
-    let work = match job.step {
-        0 if let Some(inputs) = job.details.get::<Inputs>() => {
-            let InputCounts {
-                succeeded,
-                reused,
-                failed,
-                ..
-            } = InputCounts::new(job);
-            let without = inputs.without_result;
-            let more = [
-                (reused, "reused"),
-                (failed, "failed"),
-                (without, "left no result"),
-            ];
-            let more = more
-                .iter()
-                .filter(|it| it.0 > 0)
-                .map(|(count, what)| format!(", {count} {what}"));
-            format!(
-                "{} done{}",
-                counted(succeeded, "input"),
-                more.collect::<String>()
-            )
-        }
-        0 if matches!(job.details.get(), Some(LoadFiles { new: 0, .. })) => {
-            "nothing to load".to_owned()
-        }
-        0 if let Some(restored) = vivat_view::restore::report(job) => {
-            vivat_view::restore::summary(&restored)
-        }
-        0 if let Some(vacuumed) = job.details.get() => vivat_view::vacuum::summary(&vacuumed),
-        // The written rows are mostly old ones. A remark counts those that were removed and added.
-        0 if job.details.get::<TableCommit>().is_some() => {
-            let files = counted(job.details.sums::<WrittenFiles>().count, "file");
-            format!(
-                "wrote {files} from {}",
-                ByteSize(sum(counters::MAP_INPUT_BYTES))
-            )
-        }
-        // A query has no maps, and reads its input itself.
-        0 if stages::is_staged(job) => {
-            let rows = counted(sum(counters::REDUCE_OUTPUT_RECORDS), "row");
-            let files = job.details.get::<WrittenFiles>();
-            let files = files.map_or_else(String::new, |files| {
-                format!(" in {}", counted(files.count, "file"))
-            });
-            format!(
-                "{rows}{files} from {}",
-                ByteSize(sum(counters::MAP_INPUT_BYTES))
-            )
-        }
-        0 => {
-            let maps = counted(job.map.total.into(), "map");
-            let reduces = counted(job.reduce.total.into(), "reduce");
-            format!("{maps} over {input}, {reduces}")
-        }
-        last => format!("{} steps over {input}", u32::from(last) + 1),
-    };
-    let mut lines = vec![format!("{} succeeded in {took}: {work}", job.job_id)];
-    lines.extend(details::load_files(job));
-    lines.extend(vivat_view::models::summary(job));
-    lines.join("\n")
 }

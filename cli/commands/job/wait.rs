@@ -8,7 +8,8 @@ use vivat_view::failure::Failure;
 use vivat_view::quantity::TimeSpan;
 
 use crate::app::App;
-use crate::app::follow::{Ended, follow};
+use crate::app::ended_job::summary;
+use crate::app::follow::{end_of, follow};
 use crate::app::progress::Progress;
 use crate::args::Print;
 use crate::args::job::JobWait;
@@ -27,7 +28,7 @@ pub async fn wait(
         app.job_json(client, &job).await?;
     }
     vivat_view::failed_inputs::check(client, &job).await?;
-    app.footnote(&super::summary(&job));
+    app.footnote(&summary(&job));
     app.lines((app.print == Print::Name).then_some(job.job_id))
 }
 
@@ -45,24 +46,4 @@ pub async fn wait_for(
 ) -> Result<JobView, Failure> {
     let ended = follow(app, client, job, timeout, progress, &mut Interrupt::new()?).await?;
     end_of(job, timeout, ended)
-}
-
-/// Returns the job in its final state. If it has not ended, returns a failure that says that the
-/// job keeps running.
-///
-/// # Errors
-///
-/// Exit 124 after the timeout, 130 after Ctrl-C.
-pub fn end_of(job: JobId, timeout: Option<TimeSpan>, ended: Ended) -> Result<JobView, Failure> {
-    let again = format!("the job keeps running; `vivat job wait {job}` waits again");
-    match ended {
-        Ended::Final(view) => Ok(*view),
-        Ended::TimedOut => Err(Failure::timeout(format!(
-            "{job} has not ended within {}",
-            timeout.unwrap_or_default()
-        ))
-        .hint(again)),
-        Ended::Interrupted => Err(Failure::interrupted(format!("no longer waiting for {job}"))
-            .hint(format!("{again}, `vivat job cancel {job}` ends it"))),
-    }
 }

@@ -18,10 +18,10 @@ use crate::app::App;
 use crate::args::FlagSources;
 use crate::args::job::ProgramArgs;
 use crate::args::mrjob::MrjobArgs;
-use crate::commands::run::repeat;
 use crate::draft::{Draft, paths};
 use crate::process::temporary::TemporaryDir;
 use crate::requirements::{self, Requirements};
+use crate::submission::repeat;
 use printing::Printing;
 
 /// How Python says that a package is missing or too old.

@@ -8,12 +8,12 @@ use vivat_view::failure::Failure;
 use vivat_view::quantity::TimeSpan;
 
 use crate::app::App;
-use crate::commands::data;
-use crate::commands::job::summary;
-use crate::commands::result::parts;
-use crate::commands::run::{OnEnd, run_draft};
+use crate::app::ended_job::summary;
+use crate::datasets;
 use crate::draft::paths::{Location, LocationKind};
 use crate::draft::{Draft, local_output};
+use crate::results::parts;
+use crate::submission::run::{OnEnd, run_draft};
 
 /// What happens to the result, compared with `vivat run`.
 #[derive(Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ impl Printing {
 async fn print(app: &App, output: &Location) -> Result<(), Failure> {
     match output.kind {
         LocationKind::Files => parts::print_parts(Path::new(&output.path)),
-        LocationKind::Dataset => data::cat(app, output.path.trim_start_matches(SCHEME)).await,
+        LocationKind::Dataset => datasets::cat(app, output.path.trim_start_matches(SCHEME)).await,
         LocationKind::Url => parts::print_objects(&output.path).await,
     }
 }

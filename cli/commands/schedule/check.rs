@@ -12,9 +12,9 @@ use crate::app::App;
 use crate::args::placeholders::Placeholders;
 use crate::args::{FlagSources, Rank};
 use crate::commands::job::plan;
-use crate::commands::run::transfer::{Attendance, Transfer};
 use crate::draft::paths::Location;
 use crate::draft::{Draft, piped};
+use crate::submission::transfer::{Attendance, Transfer};
 
 /// The parameter of `each` whose change makes all results outdated.
 const VERSION: &str = "version";

@@ -14,14 +14,15 @@ use vivat_shared::shown::shown;
 use vivat_view::failure::Failure;
 use vivat_view::schedule::{self as view, Schedule, Skipped, last_run, local_time};
 
-use super::job::{summary, wait_for};
-use super::run::repeat::once_key;
+use super::job::wait_for;
 use crate::app::App;
 use crate::app::confirm::confirm;
+use crate::app::ended_job::summary;
 use crate::app::progress::Progress;
 use crate::app::table::{Column, TextTable, facts, or_dash, state, text};
 use crate::args::Print;
 use crate::args::schedule::{RunArgs, ScheduleCommand, ShowArgs};
+use crate::submission::repeat::once_key;
 
 const COLUMNS: &[Column<ScheduleView>] = &[
     Column::Usual("NAME", |schedule| text(&schedule.name)),

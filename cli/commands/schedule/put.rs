@@ -14,18 +14,19 @@ use vivat_view::format::{now_ms, quoted};
 use vivat_view::schedule::{self as view, Schedule, local_time};
 
 use super::check::{self, Checker};
+use crate::access::level::require_level;
 use crate::app::App;
 use crate::args::placeholders::Placeholders;
 use crate::args::schedule::{MissedArg, PutArgs};
 use crate::args::{Command, FlagSources};
-use crate::commands::data::uploads::Uploads;
-use crate::commands::run::fit::{fit_to_workers, note_missing_secrets, require_level};
-use crate::commands::run::remarks::note_early;
-use crate::commands::run::repeat::once_key;
-use crate::commands::run::upload::{UploadScope, upload};
-use crate::commands::run::{each, input_names};
 use crate::commands::sql;
+use crate::datasets::uploads::Uploads;
 use crate::draft::{Draft, paths};
+use crate::submission::fit::{fit_to_workers, note_missing_secrets};
+use crate::submission::remarks::note_early;
+use crate::submission::repeat::once_key;
+use crate::submission::upload::{UploadScope, upload};
+use crate::submission::{each, input_names};
 
 /// Runs the command.
 pub async fn put(app: &App, client: &LeaderClient, mut args: PutArgs) -> Result<(), Failure> {

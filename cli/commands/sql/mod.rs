@@ -24,14 +24,15 @@ use crate::args::amounts::Reducers;
 use crate::args::job::{ProgramArgs, ResultFormat};
 use crate::args::settings::Param;
 use crate::args::sql::SqlArgs;
-use crate::commands::result::aligned::{self, Style};
-use crate::commands::result::file::{ResultFile, encode_on_all_cores};
-use crate::commands::result::table_file::{Encoding, StoredTable};
-use crate::commands::result::{parts, table_file};
-use crate::commands::run::{repeat, run_draft, submit};
 use crate::draft::piped::{self, Piped};
 use crate::draft::secrets::{NamedSecrets, SecretSource};
 use crate::draft::{Draft, local_output, paths};
+use crate::results::aligned::{self, Style};
+use crate::results::table_file::{Encoding, StoredTable};
+use crate::results::{parts, table_file};
+use crate::submission::result_file::{ResultFile, encode_on_all_cores};
+use crate::submission::run::run_draft;
+use crate::submission::{repeat, submit};
 
 const PARQUET: &str = "parquet";
 

@@ -16,8 +16,8 @@ use vivat_view::hints::check_success;
 use super::{Session, table_flags};
 use crate::app::confirm::confirm;
 use crate::args::settings::Param;
-use crate::commands::run::run_draft;
 use crate::draft::Draft;
+use crate::submission::run::run_draft;
 
 impl Session<'_> {
     /// Only a worker knows the table's retention, so a terminal is asked after its refusal.

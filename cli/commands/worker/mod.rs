@@ -1,9 +1,8 @@
 //! `vivat worker`: runs attempts, until a signal comes or it leaves by itself.
 
 mod dirs;
-mod gpus;
 pub(crate) mod labels;
-pub(crate) mod sandbox;
+mod sandbox;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};

@@ -8,13 +8,13 @@ use vivat_shared::commands::{
     CommandRules, ENVIRONMENTS_LABEL, MISSING_SEPARATOR, PROGRAMS_LABEL, PROGRAMS_SEPARATOR,
     SANDBOX_LABEL, SANDBOX_MISSING_LABEL, SandboxMode,
 };
-use vivat_shared::resources::{CORES, Device, GPU, Gpu, Resources};
 use vivat_shared::settings::ON;
 use vivat_view::failure::Failure;
 use vivat_view::suggest;
 use vivat_worker::WorkerConfig;
 
 use crate::args::commands::CommandArgs;
+use crate::process::resources::set_resources;
 
 /// Sets the rules, and labels that say how far this machine can enforce them.
 ///
@@ -47,55 +47,6 @@ pub async fn set(config: &mut WorkerConfig, args: CommandArgs) -> Result<(), Fai
             .insert(ENVIRONMENTS_LABEL.to_owned(), ON.to_owned());
     }
     set_resources(config, args.resources.unwrap_or_default(), args.devices)
-}
-
-/// Gives a worker its resources.
-///
-/// # Errors
-///
-/// Exit 2 for settings that would have no effect, and for GPUs and devices that are not there.
-pub fn set_resources(
-    config: &mut WorkerConfig,
-    resources: Resources,
-    devices: Vec<Device>,
-) -> Result<(), Failure> {
-    if resources.get(CORES) > 0 {
-        return Err(
-            Failure::usage("--resources: a worker has a core for each slot").hint("use --slots"),
-        );
-    }
-    let is_known = |name: &str| resources.numbered().any(|known| known.0 == name);
-    if let Some(Device { resource, .. }) = devices.iter().find(|it| !is_known(&it.resource)) {
-        return Err(
-            Failure::usage(format!("--devices: the worker has no `{resource}`"))
-                .hint(format!("add --resources {resource}=1")),
-        );
-    }
-    config.gpus = super::gpus::find(resources.get(GPU))?;
-    for device in &devices {
-        check_device(device, resources.get(&device.resource), &config.gpus)?;
-    }
-    (config.resources, config.devices) = (resources, devices);
-    Ok(())
-}
-
-/// Refuses a device that is missing. Commands would fail later, or silently work without it.
-fn check_device(device: &Device, units: u64, gpus: &[Gpu]) -> Result<(), Failure> {
-    let needs_minors = device.resource == GPU && device.is_per_unit();
-    if let Some(Gpu { name, .. }) = gpus.iter().find(|gpu| needs_minors && gpu.minor.is_none()) {
-        return Err(
-            Failure::usage(format!("--devices: the driver has no number for {name}"))
-                .hint("name its device without {}"),
-        );
-    }
-    let mut paths = (0..units).map(|unit| device.path_for(unit, gpus));
-    match paths.find(|path| !path.exists()) {
-        Some(path) => Err(
-            Failure::usage(format!("--devices: {} does not exist", path.display()))
-                .hint("load its driver first, or lower the amount in --resources"),
-        ),
-        None => Ok(()),
-    }
 }
 
 /// Refuses the names of programs that do not exist: with a typing error, the worker would run none.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use vivat_view::failure::Failure;
 
-use crate::commands::result::aligned::Mode;
+use crate::results::aligned::Mode;
 
 pub const HELP: &str = r"A statement ends with `;`. A file, folder or URL in quotes is a table:
 

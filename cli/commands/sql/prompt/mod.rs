@@ -23,9 +23,9 @@ use self::command::Command;
 use self::lookup::Lookup;
 use super::{Session, read_file};
 use crate::app::name_workers;
-use crate::commands::result::aligned::Mode;
 use crate::process::signals::Interrupt;
 use crate::process::terminal;
+use crate::results::aligned::Mode;
 
 const GREETING: &str = "End each statement with `;`. Type `help` for the commands. Ctrl-D leaves.";
 

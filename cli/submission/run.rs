@@ -1,19 +1,4 @@
-//! `vivat run`: runs a job to its end, and prints its result.
-
-mod directory;
-pub mod each;
-pub mod embedded;
-mod fetch;
-mod first_worker;
-pub mod fit;
-pub mod input_names;
-pub mod remarks;
-pub mod repeat;
-mod reupload;
-pub mod sequential;
-pub mod submit;
-pub mod transfer;
-pub mod upload;
+//! Runs a drafted job to its end, on a cluster or inside this process, and prints its result.
 
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
@@ -29,66 +14,27 @@ use vivat_view::failure::{Failure, exit};
 use vivat_view::hints::check_success;
 use vivat_view::quantity::TimeSpan;
 
-use self::embedded::Embedded;
-use self::fetch::Fetch;
-use self::first_worker::choose_transfer;
-use self::fit::fit_to_cluster;
-use self::reupload::Reupload;
-use self::submit::{submit_draft, upload_and_submit};
-use self::transfer::{Attendance, Transfer};
-use super::result::file::ResultFile;
-use super::result::{parts, table_file};
-use crate::app::follow::{Ended, follow};
+use super::embedded::Embedded;
+use super::fetch::{self, Fetch};
+use super::first_worker::choose_transfer;
+use super::reupload::Reupload;
+use super::submit::{submit_draft, upload_and_submit};
+use super::transfer::{Attendance, Transfer};
+use super::{fit, remarks, repeat};
+use crate::app::ended_job::{rounds_table, summary};
+use crate::app::follow::{Ended, end_of, follow};
+use crate::app::page_server::{PageServer, serve_in_background};
 use crate::app::progress::Progress;
 use crate::app::{App, logs};
-use crate::args::job::RunArgs;
-use crate::args::{FlagSources, ProgressChoice};
-
-use crate::commands::job::{end_of, rounds_table, summary};
-use crate::commands::ui::{PageServer, serve_in_background};
-use crate::draft::paths::{self, Location, LocationKind};
+use crate::args::ProgressChoice;
+use crate::datasets;
+use crate::draft::paths::{Location, LocationKind};
 use crate::draft::{Draft, local_output};
 use crate::process::signals::Interrupt;
+use crate::results::{parts, table_file};
 
 /// Reports the end of a job, and returns a failure if it did not succeed.
 pub type OnEnd<'a> = dyn Fn(&JobView) -> Result<(), Failure> + 'a;
-
-/// Runs the command.
-pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    // A sequential job runs in this process, even if a cluster is named.
-    let app = &App {
-        cluster: if args.sequential {
-            None
-        } else {
-            app.cluster.clone()
-        },
-        ..app.clone()
-    };
-    let mut draft = Draft::sized(app, args.what, &args.job, given, &paths::current_dir()?).await?;
-    if args.sequential {
-        draft.use_text_programs();
-        remarks::note_early(app, &mut draft);
-        logs::start_echo(app);
-        let ran = sequential::run(app, &draft);
-        logs::finish_echo(app);
-        return ran;
-    }
-    draft.request.set_output_format(args.output_format);
-    fit_to_cluster(app, &mut draft).await?;
-    let written = ResultFile::redirect(app, &mut draft, args.output_format)?;
-    if let Some(advice) = draft.advice() {
-        app.note(&advice);
-    }
-    let ran = run_watched(app, draft, args.job.timeout, &check_success, args.ui).await;
-    let has_result = ran
-        .as_ref()
-        .err()
-        .is_none_or(|failure| failure.exit == exit::INPUTS_FAILED);
-    if has_result && let Some(written) = written {
-        written.write(app).await?;
-    }
-    ran
-}
 
 /// Runs a drafted job. `ended` reports its end, and returns a failure if it did not succeed.
 /// The draft must have been through [`repeat::look_up`].
@@ -110,7 +56,7 @@ pub async fn run_draft(
 /// # Errors
 ///
 /// What the cluster refuses, and the failures of `ended`.
-async fn run_watched(
+pub async fn run_watched(
     app: &App,
     mut draft: Draft,
     timeout: Option<TimeSpan>,
@@ -309,7 +255,7 @@ impl Run<'_> {
                     {
                         return Err(repeat::result_gone(job.job_id));
                     }
-                    super::data::cat(self.app, name).await?;
+                    datasets::cat(self.app, name).await?;
                 }
                 if !repeat::keeps_result(draft) {
                     fetch::remove_fetched(self.app, self.client, name).await;

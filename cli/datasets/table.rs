@@ -13,9 +13,9 @@ use vivat_view::failure::Failure;
 use super::get::fetch;
 use crate::app::App;
 use crate::args::job::ResultFormat;
-use crate::commands::result::parts;
-use crate::commands::result::staged::StagedPath;
-use crate::commands::result::table_file::{self, Encoding, StoredTable};
+use crate::results::parts;
+use crate::results::staged::StagedPath;
+use crate::results::table_file::{self, Encoding, StoredTable};
 
 /// Fetches the table to a file that does not exist yet.
 pub async fn get_table(

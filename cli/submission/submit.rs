@@ -1,4 +1,4 @@
-//! `vivat submit`: submits a job and prints its id.
+//! Uploads the files of a drafted job, submits it, and waits for it if the command asks for that.
 
 use std::path::Path;
 
@@ -12,29 +12,19 @@ use vivat_view::quantity::TimeSpan;
 
 use super::fetch::{Fetch, until_fetched};
 use super::first_worker::choose_transfer;
-use super::fit::{check_level, fit_to_cluster, note_missing_secrets};
+use super::fit::{check_level, note_missing_secrets};
 use super::remarks::note_early;
 use super::reupload::Reupload;
 use super::transfer::{Attendance, Transfer, needs_upload};
 use super::upload::{UploadScope, upload};
 use super::{input_names, repeat};
 use crate::app::App;
-use crate::app::follow::follow;
+use crate::app::ended_job::summary;
+use crate::app::follow::{end_of, follow};
 use crate::app::progress::Progress;
-use crate::args::FlagSources;
-use crate::args::job::SubmitArgs;
-use crate::commands::data::uploads::Uploads;
-use crate::commands::job::{end_of, summary};
-use crate::draft::paths;
+use crate::datasets::uploads::Uploads;
 use crate::draft::{Draft, piped};
 use crate::process::signals::Interrupt;
-
-/// Submits, and waits when asked to.
-pub async fn submit(app: &App, args: SubmitArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let mut draft = Draft::sized(app, args.what, &args.job, given, &paths::current_dir()?).await?;
-    fit_to_cluster(app, &mut draft).await?;
-    submit_as(app, draft, args.wait, args.job.timeout).await
-}
 
 /// Submits a drafted job and prints its id. If it `waits`, it does so for at most `timeout`.
 /// The draft must have been through [`repeat::look_up`].

@@ -14,16 +14,16 @@ use vivat_shared::query::{JOINED_PARTS, PARTS_FORMAT};
 use vivat_view::failure::Failure;
 use vivat_view::query::{NoTable, no_table};
 
-use super::parts;
-use super::staged::StagedPath;
-use super::table_file::{self, Encoding, StoredTable};
+use super::repeat;
 use crate::app::App;
 use crate::args::job::ResultFormat;
-use crate::commands::run::repeat;
 use crate::draft::paths::{Location, LocationKind};
 use crate::draft::request::Request;
 use crate::draft::{Draft, local_output};
 use crate::process::temporary::TemporaryDir;
+use crate::results::parts;
+use crate::results::staged::StagedPath;
+use crate::results::table_file::{self, Encoding, StoredTable};
 
 /// Where the result of a job goes, and in which format.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use vivat_shared::input_list::{apart, encode};
 use vivat_shared::job::{InputFormat, JobSpec};
 use vivat_view::failure::Failure;
 
-use crate::commands::data::uploads::Uploads;
+use crate::datasets::uploads::Uploads;
 
 /// Bytes that are sent as one block.
 const BLOCK_BYTES: usize = 8 * 1024 * 1024;

@@ -23,7 +23,7 @@ use vivat_view::failure::Failure;
 
 use super::directory::{directory_output, first_attempt};
 use crate::app::App;
-use crate::commands::data::{Download, download, uploads};
+use crate::datasets::{Download, download, uploads};
 use crate::draft::Draft;
 use crate::draft::paths::Location;
 

@@ -1,13 +1,9 @@
-//! `vivat each`: runs a command for each file.
+//! Drafts the job of a line of `each`, which `job plan` and `schedule put` also take.
 
 use vivat_exec::{COMMAND, STDOUT};
 use vivat_shared::commands::EACH_PROGRAM;
 use vivat_view::failure::Failure;
-use vivat_view::hints::check_success;
 
-use super::fit::fit_to_cluster;
-use super::run_draft;
-use super::submit::submit_as;
 use crate::app::App;
 use crate::args::FlagSources;
 use crate::args::amounts::Reducers;
@@ -17,18 +13,6 @@ use crate::args::settings::Param;
 use crate::draft::secrets::SecretSource;
 use crate::draft::{Draft, paths};
 use crate::requirements::{self, Requirements};
-
-/// Runs the command.
-pub async fn each(app: &App, args: EachArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let (detaches, timeout) = (args.detach, args.job.timeout);
-    let mut draft = draft(app, args, given)?;
-    fit_to_cluster(app, &mut draft).await?;
-    if detaches {
-        submit_as(app, draft, false, None).await
-    } else {
-        run_draft(app, draft, timeout, &check_success).await
-    }
-}
 
 /// Returns the job of the command.
 ///

@@ -24,7 +24,7 @@ use super::fetch::{Fetch, remove_fetched};
 use super::reupload::further_keys;
 use super::transfer::Transfer;
 use crate::app::App;
-use crate::commands::data::{self, uploads};
+use crate::datasets::{self, uploads};
 use crate::draft::Draft;
 use crate::draft::paths::Location;
 use crate::draft::request::Request;
@@ -274,12 +274,12 @@ pub async fn end_forgotten(app: &App, draft: &Draft, record: KeyRecord) -> Resul
     }
     // The first line may have asked for Parquet, to show it on a terminal.
     if draft.steps.last().is_some_and(query::is_query)
-        && data::starts_with(app, &name, PARQUET_MAGIC).await?
+        && datasets::starts_with(app, &name, PARQUET_MAGIC).await?
     {
         return Err(not_fetched(record.job));
     }
     tell_forgotten(app, draft, record)?;
-    data::cat(app, &name).await
+    datasets::cat(app, &name).await
 }
 
 /// Checks that the result of a forgotten job has reached its place on this machine, if it has one.

@@ -31,6 +31,7 @@ use vivat_worker::{Worker, WorkerConfig, WorkerHandle};
 use crate::access::identity::self_issued;
 use crate::args::settings::switch;
 use crate::draft::Draft;
+use crate::process::resources;
 use crate::process::temporary::TemporaryDir;
 
 /// Maximum number of slots, even on larger machines.
@@ -232,7 +233,7 @@ pub(crate) fn set_resources(config: &mut WorkerConfig, steps: &[StepSpec]) -> Re
         ["VIVAT_RESOURCES", "VIVAT_DEVICES"].map(|name| std::env::var(name).unwrap_or_default());
     let wrong = |problem| Failure::usage(format!("VIVAT_RESOURCES or VIVAT_DEVICES: {problem}"));
     let devices: Result<_, _> = devices.split_terminator(',').map(str::parse).collect();
-    crate::commands::worker::sandbox::set_resources(
+    resources::set_resources(
         config,
         resources.parse().map_err(wrong)?,
         devices.map_err(wrong)?,

@@ -1,4 +1,4 @@
-//! `vivat data put`
+//! Stores files as a dataset, which appears whole or not at all.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,11 +20,11 @@ use vivat_view::worker_names::WorkerNames;
 use super::cutting::{Cut, Cutting, Watch};
 use super::sources::{self, Sources};
 use super::uploads::Uploads;
+use crate::access::level::require_level;
 use crate::app::App;
 use crate::app::transfer::{Transfer, Transferred};
 use crate::args::Print;
 use crate::args::data::PutArgs;
-use crate::commands::run::fit::require_level;
 use crate::process::signals::Interrupt;
 use crate::process::terminal::note;
 
@@ -33,7 +33,7 @@ const TICK: Duration = Duration::from_millis(100);
 /// How long to try to abandon the dataset. If that fails, the leader does it after a while.
 const ABANDON_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Runs the command.
+/// Finds the files that the arguments of `data put` name, and puts them.
 pub async fn put(app: &App, mut args: PutArgs) -> Result<(), Failure> {
     check_name("NAME", &args.name)?;
     let typed = args.sources.clone();

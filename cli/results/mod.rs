@@ -1,7 +1,6 @@
 //! Prints results, and converts tables to the format that the user asked for.
 
 pub mod aligned;
-pub mod file;
 pub mod parts;
 pub mod spreadsheet;
 pub mod staged;

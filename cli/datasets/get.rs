@@ -1,4 +1,4 @@
-//! `vivat data get` and `vivat data cat`
+//! Fetches or prints a dataset, and checks each of its files.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -18,8 +18,8 @@ use vivat_view::quantity::{ByteSize, TimeSpan, counted};
 
 use crate::app::App;
 use crate::app::transfer::{Transfer, Transferred};
-use crate::commands::result::staged::StagedPath;
 use crate::process::signals::Interrupt;
+use crate::results::staged::StagedPath;
 
 /// How often progress is updated.
 const TICK: Duration = Duration::from_millis(100);

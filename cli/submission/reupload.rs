@@ -19,7 +19,7 @@ use vivat_view::quantity::TimeSpan;
 
 use super::input_names;
 use crate::app::App;
-use crate::commands::data::uploads;
+use crate::datasets::uploads;
 use crate::draft::Draft;
 use crate::draft::paths::{Location, LocationKind};
 

@@ -21,8 +21,8 @@ use vivat_view::query;
 use crate::app::App;
 use crate::args::Print;
 use crate::args::data::PutArgs;
-use crate::commands::data::uploads::Uploads;
-use crate::commands::data::{self, Origin, Source, Sources};
+use crate::datasets::uploads::Uploads;
+use crate::datasets::{self, Origin, Source, Sources};
 use crate::draft::paths::{Location, LocationKind};
 use crate::draft::{Draft, piped};
 
@@ -143,7 +143,7 @@ async fn put(
         print: Print::Table,
         ..app.clone()
     };
-    data::put_sources(&aside, args, sources, Some(uploads)).await?;
+    datasets::put_sources(&aside, args, sources, Some(uploads)).await?;
     Ok(Location {
         kind: LocationKind::Dataset,
         path: format!("{SCHEME}{name}"),

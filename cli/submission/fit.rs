@@ -9,6 +9,7 @@ use vivat_shared::resources::Resources;
 use vivat_shared::task_settings::{self, EARLIER, OUTAGE_WAIT, RUNNING_MAX};
 use vivat_view::failure::{Failure, exit};
 
+use crate::access::level::require_level;
 use crate::app::App;
 use crate::draft::Draft;
 use crate::draft::paths::LocationKind;
@@ -142,23 +143,6 @@ pub async fn check_level(client: &LeaderClient, draft: &Draft) -> Result<(), Fai
         ("--secret", Level::V0_5)
     };
     require_level(client, flag, level).await
-}
-
-/// Refuses a flag until all masters have the release that knows it.
-///
-/// # Errors
-///
-/// Also if there is no leader.
-pub async fn require_level(client: &LeaderClient, flag: &str, level: Level) -> Result<(), Failure> {
-    // This waits for a leader to open. Before that, a new cluster has not raised its level.
-    client.list_workers_briefly().await?;
-    if client.cluster_status().await?.level < level.0 {
-        let needs = level.needs();
-        let message = format!("{flag} needs vivat {needs} or later on every master");
-        return Err(Failure::usage(message)
-            .hint("upgrade them: `vivat cluster status` shows their versions"));
-    }
-    Ok(())
 }
 
 /// Refuses a job that workers without tables cannot run. Rows of text are no way out: the answer
