@@ -33,6 +33,7 @@ fn level_of(binary: &Path) -> u64 {
         Some("0.3.0") => 2,
         Some("0.4.0") => 3,
         Some("0.5.0") => 4,
+        Some("0.6.0") => 5,
         _ => panic!("the level of {version} is not known"),
     }
 }

@@ -16,7 +16,8 @@ pub type Lines = BTreeSet<String>;
 /// If this variable is set, new lines are recorded instead of refused.
 const VARIABLE: &str = "VIVAT_RECORD";
 /// The command that updates the lists for the next version.
-const COMMAND: &str = "VIVAT_RECORD=1 cargo test --lib --test cluster surface";
+const COMMAND: &str =
+    "VIVAT_RECORD=1 cargo test --workspace --lib --test cluster --test tidy surface";
 const RELEASED: &str = "released";
 const UNRELEASED: &str = "unreleased";
 
@@ -29,13 +30,19 @@ pub fn released() -> Vec<PathBuf> {
     versions
 }
 
+/// Returns the lines of this kind that any version has released.
+pub fn released_lines(kind: &str) -> Lines {
+    let file = format!("{kind}.txt");
+    let versions = released();
+    let lists = versions.iter().map(|version| read(&version.join(&file)));
+    lists.flatten().collect()
+}
+
 /// Fails if a released line is gone, or if a new line is in no list. `remedy` tells the
 /// developer how to keep a released line.
 pub fn check(kind: &str, now: &Lines, remedy: &str) {
     let file = format!("{kind}.txt");
-    let versions = released();
-    let lists = versions.iter().map(|version| read(&version.join(&file)));
-    let released: Lines = lists.flatten().collect();
+    let released = released_lines(kind);
     assert!(!released.is_empty(), "no released version has a {file}");
     let unreleased = folder().join(UNRELEASED).join(&file);
     if std::env::var_os(VARIABLE).is_some() {
@@ -62,7 +69,10 @@ pub fn compare(now: &Lines, released: &Lines, unreleased: &Lines, remedy: &str) 
 }
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/surface")
+    let above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    let mut folders = above.map(|folder| folder.join("tests/surface"));
+    let found = folders.find(|folder| folder.is_dir());
+    found.expect("the crate is in the repository")
 }
 
 /// Reads a list. A missing file counts as empty, because older versions lack newer

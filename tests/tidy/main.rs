@@ -11,7 +11,10 @@ mod code;
 mod documents;
 mod features;
 mod impls;
+#[path = "../surface/lists.rs"]
+mod lists;
 mod manifests;
+mod rust_api;
 mod sources;
 mod tree;
 
@@ -101,4 +104,21 @@ fn links_between_documents_lead_somewhere() {
 #[test]
 fn pages_of_the_manual_are_short_and_listed() {
     assert_none(&documents::check_pages(&Tree::load()));
+}
+
+#[test]
+fn surface_of_the_rust_api_gains_members_only_in_types_that_allow_it() {
+    let types = rust_api::list(&Tree::load());
+    let released = lists::released_lines("rust-types");
+    let new = types.difference(&released);
+    let exhaustive = new.filter(|line| line.starts_with(rust_api::EXHAUSTIVE));
+    let remedy = "users can match or build it, so it must stay as it was released. Put new facts \
+                  into a new type that is `#[non_exhaustive]`, and into a new call";
+    let violations: Vec<String> = exhaustive.map(|line| format!("{line}: {remedy}")).collect();
+    assert_none(&violations);
+    lists::check(
+        "rust-types",
+        &types,
+        "keep it: programs of users rely on it",
+    );
 }

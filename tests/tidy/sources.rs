@@ -8,6 +8,14 @@ const LINE_CHARS_MAX: usize = 100;
 const PROSE_CHARS_MAX: usize = 140;
 /// The folders whose ignored tests `.ci/run slow` runs.
 const SLOW_TESTS: &[&str] = &["tests/cluster/", "tests/deploy/", "master/tests/power_cut/"];
+/// The folders in which `.ci/run timed` finds the tests with [`TIMED`].
+const TIMED_TESTS: &[&str] = &[
+    "tests/cluster/",
+    "tests/kit/tests/",
+    "master/tests/raft/",
+    "shared/client/tests/",
+];
+const TIMED: &str = "#[ignore = \"timed\"]";
 
 /// A name, the folders whose files may use it, and the reason.
 const BOUNDARIES: [(&str, &[&str], &str); 2] = [
@@ -185,7 +193,11 @@ fn check_prose(file: &SourceFile, violations: &mut Vec<String>) {
 }
 
 fn check_habits(file: &SourceFile, violations: &mut Vec<String>) {
-    let code = strip(&file.text);
+    let code = if within(file, TIMED_TESTS) {
+        strip(&file.text.replace(TIMED, ""))
+    } else {
+        strip(&file.text)
+    };
     let product = !within(file, &["tests/", "benches/"]) && !file.path.contains("/tests/");
     let build_script = file.path.ends_with("build.rs");
     let habits = [
@@ -325,6 +337,10 @@ mod tests {
     fn ignored_tests_and_prints_are_refused() {
         assert_eq!(style("worker/src/x.rs", "//! x\n#[ignore]\n"), 1);
         assert_eq!(style("tests/cluster/x.rs", "//! x\n#[ignore]\n"), 0);
+        let timed = format!("//! x\n{TIMED}\n");
+        assert_eq!(style("master/tests/raft/x.rs", &timed), 0);
+        assert_eq!(style("master/tests/raft/x.rs", "//! x\n#[ignore]\n"), 1);
+        assert_eq!(style("worker/tests/x.rs", &timed), 1);
         assert_eq!(
             style("worker/src/x.rs", "//! x\nfn f() { println!(\"\") }\n"),
             1
