@@ -4,6 +4,7 @@ mod batches;
 mod doubts;
 mod load;
 pub(crate) mod local;
+mod long_lists;
 mod monitor;
 mod planning;
 pub(crate) mod process;

@@ -24,11 +24,12 @@ use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::details::SlowJoin;
 use vivat_shared::stage::ReplanReason;
 
+use super::long_lists;
 use super::slow_joins::{JoinMeter, SlowJoins};
 use crate::dialect::syntax::SqlError;
 use crate::differences::DescendingKeys;
 use crate::stages::JoinOutline;
-use crate::trees::Plan;
+use crate::trees::{Plan, with_inputs};
 use crate::tuning::MemoryStrategy;
 
 const NAME: &str = "MonitorExec";
@@ -203,10 +204,21 @@ impl Monitor {
     /// Does the same, and measures the join whose work the operator does.
     pub(crate) fn watch_join(self: &Arc<Self>, input: Plan, join: Option<JoinOutline>) -> Plan {
         Arc::new(MonitorExec {
-            input,
+            input: self.with_short_lists(input),
             monitor: self.clone(),
             join: join.map(|outline| self.joins.add(outline)),
         })
+    }
+
+    /// Lets an `unnest` keep to the small batches of a plan that saves memory.
+    fn with_short_lists(self: &Arc<Self>, operator: Plan) -> Plan {
+        if self.strategy < MemoryStrategy::MergedJoins {
+            return operator;
+        }
+        let Some(input) = long_lists::cut_input(&operator) else {
+            return operator;
+        };
+        with_inputs(operator, vec![self.watch(input)]).expect("the input keeps its schema")
     }
 
     pub(crate) fn slow_joins(&self) -> Vec<SlowJoin> {
