@@ -105,7 +105,7 @@ impl<'s> ScriptPasses<'s> {
         // Computes a common table once if it calls a function like `random`. `corrections.slt`
         self.volatile.materialize(&mut tree);
 
-        // Does the same if the copies of a table would multiply. `test_growth.py`
+        // Does the same if the copies of a table would multiply. `growth.rs`
         repeats::materialize(&mut tree);
 
         // Rewrites `using`, `order by all`, `summarize`, and names that both a column and an item
@@ -123,7 +123,7 @@ impl<'s> ScriptPasses<'s> {
         tree: ast::Statement,
         state: &mut SessionState,
     ) -> Result<LogicalPlan> {
-        // Notes the types within high expressions. `test_growth.py`
+        // Notes the types within high expressions. `growth.rs`
         let mut marked = tree.clone();
         if pins::mark(&mut marked) {
             // Pins change the names that DataFusion derives, like `t.a + t.b`. So they are given up
@@ -196,9 +196,9 @@ pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     // The rewrites of single expressions share one traversal, before DataFusion coerces types.
 
     // Corrects the days between dates, and the minutes of a duration. It precedes
-    // `CheckedArithmetic`, whose call hides those days from estimates. `test_answers.py`
+    // `CheckedArithmetic`, whose call hides those days from estimates. `answers.slt`
     session.register_function_rewrite(Arc::new(durations::Durations))?;
-    // Orders structs and lists in windows and aggregates. `test_answers.py`
+    // Orders structs and lists in windows and aggregates. `answers.slt`
     session.register_function_rewrite(Arc::new(nested_order::NestedOrder))?;
     // Makes an overflow of `+`, `-` or `*` an error. `stages.rs`
     session.register_function_rewrite(Arc::new(integers::CheckedArithmetic))?;
@@ -224,9 +224,9 @@ pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     // Lets `except all` and `intersect all` count equal rows. `corrections.slt`
     session.add_analyzer_rule(Arc::new(multisets::CountCopies));
     // Gives structs and lists one order. It precedes `InheritOrder`, which copies sort keys.
-    // `test_answers.py`
+    // `answers.slt`
     session.add_analyzer_rule(Arc::new(nested_order::NestedOrder));
-    // Computes a key like `random()` once. It precedes `InheritOrder`, too. `test_answers.py`
+    // Computes a key like `random()` once. It precedes `InheritOrder`, too. `answers.slt`
     session.add_analyzer_rule(Arc::new(random_keys::RandomKeys));
     // Makes 0 and -0 one value in sorts. `random.rs`
     session.add_analyzer_rule(Arc::new(zeros::OneZero));
@@ -266,7 +266,7 @@ pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         if moves_filters {
             rules.push(Arc::new(RestoreWatches));
         }
-        // Keeps two more rules from looking through fences. `test_growth.py`
+        // Keeps two more rules from looking through fences. `growth.rs`
         rules.push(fences::guard(rule));
         if is_simplifier {
             rules.push(Arc::new(DisguiseWatches));
@@ -283,29 +283,29 @@ pub(crate) async fn physical_plan(
     let chooser = Chooser::from_state(state);
 
     // Computes a `with` or a view once. It precedes all passes that would make its copies differ.
-    // `test_shared_with.py`
+    // `shared_with.slt`
     let prepared = prepare(plan.clone())?;
     let shared = shared_with::share_tables(prepared, &chooser, &|part| optimize(part, state))?;
 
-    // Drops the columns and rows of such a table that no reader wants. `test_shared_with.py`
+    // Drops the columns and rows of such a table that no reader wants. `shared_with.slt`
     let optimized = shared_with::narrow_tables(optimize(shared, state)?, state)?;
 
-    // Keeps `n > 0 and total / n > 1` from failing. `test_answers.py`
+    // Keeps `n > 0 and total / n > 1` from failing. `answers.slt`
     let optimized = guards::guard_divisions(optimized, state)?;
 
     // Lets a filter guard the steps before a fence. It follows `guard_divisions`, which cannot look
-    // into the calls that it makes. `test_growth.py`
+    // into the calls that it makes. `growth.rs`
     let optimized = filters::pass_fences(optimized, state)?;
     let optimized = choose(optimized, &chooser, state)?;
 
     // Lets the conditions of a join on `or` guard each other. It follows the rules that take
-    // conditions apart. `test_joins.py`
+    // conditions apart. `joins.slt`
     let optimized = or_union::guard_unsplit_joins(optimized, &|condition, schema| {
         filters::one_call(condition, schema, state)
     })?;
 
     // Makes `b.day <= a.day + 30` cheap for each pair. It follows the rules that estimate such a
-    // condition. `test_ranges.py`
+    // condition. `ranges.slt`
     let optimized = day_shifts::replace_in_joins(optimized)?;
 
     // Makes an overflow of a sum of decimals an error. It follows the rules that add sums.
@@ -327,10 +327,10 @@ pub(crate) async fn physical_plan(
     let physical = planner.create_physical_plan(&optimized, state).await?;
 
     // Gives joins by inequalities an index. It follows the physical optimizer, which knows only
-    // DataFusion's joins. `test_ranges.py`
+    // DataFusion's joins. `ranges.slt`
     let physical = range_join::replace_nested_loops(physical, &chooser)?;
 
-    // Groups rows once for all sets of a `rollup` or `cube`. `test_groups.py`
+    // Groups rows once for all sets of a `rollup` or `cube`. `groups.slt`
     let physical = rollup_once::group_once(physical, &chooser)?;
 
     // Computes ranks and running sums a column at a time, for speed. It follows the physical
@@ -341,10 +341,10 @@ pub(crate) async fn physical_plan(
 /// Runs DataFusion's analyzer and optimizer over a prepared plan.
 fn optimize(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
     // Makes one call of each expression that is too high for DataFusion. It follows `coerce`,
-    // which must see all of an expression. `test_growth.py`
+    // which must see all of an expression. `growth.rs`
     let bounded = formulas::add(plan, state)?;
 
-    // Keeps filters from growing with each projection that they pass. `test_growth.py`
+    // Keeps filters from growing with each projection that they pass. `growth.rs`
     state.optimize(&fences::add(bounded)?)
 }
 
@@ -357,16 +357,16 @@ fn choose(plan: LogicalPlan, chooser: &Chooser, state: &SessionState) -> Result<
     // Finds the keys that a limit takes of a wide join first. `limits.rs`
     let plan = keys_first::narrow_limited_joins(plan, chooser, state)?;
 
-    // Orders inner joins. It precedes the rules that replace a join. `test_joins.py`
+    // Orders inner joins. It precedes the rules that replace a join. `joins.slt`
     let chosen = join_order::order_joins(plan, chooser)?;
 
-    // Makes hash joins of a join on an `or` of equalities. `test_joins.py`
+    // Makes hash joins of a join on an `or` of equalities. `joins.slt`
     let chosen = or_union::split_joins(chosen, chooser)?;
 
-    // Broadcasts the smaller side of a join that still has no keys. `test_ranges.py`
+    // Broadcasts the smaller side of a join that still has no keys. `ranges.slt`
     let chosen = range_join::broadcast_smaller_side(chosen, chooser)?;
 
-    // Counts the distinct values of many groups without a hash set for each. `test_groups.py`
+    // Counts the distinct values of many groups without a hash set for each. `groups.slt`
     let chosen = distinct_pairs::count_pairs(chosen, chooser)?;
 
     Ok(chosen)
@@ -386,9 +386,9 @@ pub(crate) fn physical_rules(tuning: Tuning) -> Vec<Arc<dyn PhysicalOptimizerRul
         .map_or(0, |position| position + 1);
     rules.insert(position, Arc::new(joins::HashInstead(tuning)));
 
-    // Sorts a union again whose order DataFusion has lost. `test_answers.py`
+    // Sorts a union again whose order DataFusion has lost. `answers.slt`
     rules.push(Arc::new(lost_orders::RestoreOrders));
-    // Computes the subqueries of a materialized table before its readers. `test_shared_with.py`
+    // Computes the subqueries of a materialized table before its readers. `shared_with.slt`
     rules.push(Arc::new(shared_with::SubqueriesInTurn));
     rules
 }

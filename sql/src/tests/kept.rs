@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use vivat_shared::attempt::counters::REDUCE_SPILLED_BYTES;
 use vivat_shared::stage::ReplanReason;
+use vivat_testkit::seeds::sample;
 
 use super::Files;
 
@@ -91,7 +92,7 @@ fn join_that_merges_its_sides_gives_the_rows_of_the_hash_join() {
         format!("{sums} from a join b on a.k is not distinct from b.k"),
         format!("{sides} select count(*) from (select k from a join b using (k) limit 5)"),
     ];
-    for query in joins.iter().chain(&others) {
+    for query in sample(joins.iter().chain(&others), 0) {
         (files.memory_bytes, files.reasons) = (256 << 20, Vec::new());
         let hashed = files.answer(super::ONE_TASK, query);
         // A third of a side is too large for a hash table in this memory.

@@ -8,6 +8,7 @@ use vivat_testkit::dice::Dice;
 use vivat_testkit::seeds::of_simulation;
 
 use super::{Files, ONE_TASK};
+use crate::dialect::syntax::Catalog;
 
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
 const SEEDS: u64 = 6;
@@ -57,7 +58,10 @@ impl Source {
     fn new() -> Self {
         let mut files = Files::new(&[]);
         files.target.source = Some(LoadSource {
-            name: super::query_of("from 'in'").unwrap().names.remove(0),
+            name: super::query_of("from 'in'", Catalog::default())
+                .unwrap()
+                .names
+                .remove(0),
             ..LoadSource::default()
         });
         Self(files)

@@ -2,10 +2,13 @@
 
 mod aggregates;
 mod differences;
+mod growth;
 mod guesses;
+mod join_order;
 mod kept;
 mod limits;
 mod loads;
+mod long_lists;
 mod programs;
 mod queries;
 mod random;
@@ -98,6 +101,8 @@ struct StageRun {
 
 struct Files {
     dir: TempDir,
+    /// The files that queries know by a name.
+    catalog: Catalog,
     slots: u32,
     memory_bytes: usize,
     /// How much a task may spill.
@@ -141,8 +146,8 @@ struct Ran {
     details: Details,
 }
 
-fn query_of(text: &str) -> Result<Query, EngineError> {
-    let (mut catalog, mut last) = (Catalog::default(), Action::Done);
+fn query_of(text: &str, mut catalog: Catalog) -> Result<Query, EngineError> {
+    let mut last = Action::Done;
     for statement in statements(text)? {
         last = catalog.take(statement, text)?;
     }
@@ -156,6 +161,7 @@ impl Files {
     fn new(files: &[(&str, &str)]) -> Self {
         let made = Self {
             dir: tempfile::tempdir().unwrap(),
+            catalog: Catalog::default(),
             slots: SLOTS,
             memory_bytes: 256 << 20,
             disk_bytes: u64::MAX,
@@ -210,7 +216,7 @@ impl Files {
     }
 
     fn run_in(&self, split_bytes: u64, text: &str, format: &str) -> Result<Vec<u8>, EngineError> {
-        let query = query_of(text)?;
+        let query = query_of(text, self.catalog.clone())?;
         let names = serde_json::json!(query.names).to_string();
         let given = [
             (QUERY, &*query.text),

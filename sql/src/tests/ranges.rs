@@ -1,7 +1,8 @@
-//! Range joins and distinct counts stay within a slot's memory. `test_ranges.py` and
-//! `test_groups.py` have their other cases.
+//! Range joins and distinct counts stay within a slot's memory. `ranges.slt` and `groups.slt`
+//! have their other cases.
 
 use vivat_shared::attempt::counters::REDUCE_SPILLED_BYTES;
+use vivat_testkit::seeds::sample;
 
 use super::ONE_TASK;
 use super::witness::Witnessed;
@@ -27,12 +28,13 @@ fn range_join_whose_sides_do_not_fit_emits_each_row_once() {
         return;
     };
     both.files.memory_bytes = 2 << 20;
-    for query in [
+    let queries = [
         "select count(*), count(a.id), count(b.id), sum(a.id * b.id)::bigint
             from a full join b on x between low and high",
         "select count(*), sum(id)::bigint from a where exists (from b where x > low + 9000)",
         "select count(*), sum(id)::bigint from b where not exists (from a where x > high)",
-    ] {
+    ];
+    for query in sample(queries, 0) {
         agrees_and_spills(&mut both, query);
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use vivat_shared::attempt::counters::{REDUCE_INPUT_RECORDS, SHUFFLE_BYTES};
+use vivat_testkit::seeds::sample;
 
 use super::ONE_TASK;
 use super::witness::Witnessed;
@@ -82,9 +83,9 @@ fn keys_of_a_join_drop_no_row_that_an_outer_join_or_a_null_needs() {
         queries.extend(conditions.map(query));
     }
 
-    for query in &queries {
-        for memory_bytes in [256 << 20, LITTLE_MEMORY_BYTES] {
-            both.files.memory_bytes = memory_bytes;
+    for (turn, memory_bytes) in [256 << 20, LITTLE_MEMORY_BYTES].into_iter().enumerate() {
+        both.files.memory_bytes = memory_bytes;
+        for query in sample(&queries, turn) {
             both.agrees(SPLIT_BYTES, query);
         }
     }

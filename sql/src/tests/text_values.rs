@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
 use vivat_shared::table_remark::{TableRemark, Topic};
+use vivat_testkit::seeds::one_in_turn;
 
 use super::{Files, ONE_TASK};
 
@@ -76,11 +77,11 @@ fn remarks(files: &Files) -> String {
 #[test]
 fn use_by_value_gives_the_answer_of_the_clean_table() {
     let files = files();
-    for query in BY_VALUE.lines() {
+    for (turn, query) in BY_VALUE.lines().enumerate() {
         let over = |name| format!("create view t as select * from '{name}.csv'; {query}");
         let expected = files.answer(ONE_TASK, &over("clean"));
         assert_eq!(remarks(&files), "");
-        for name in ["us", "de"] {
+        for name in one_in_turn(["us", "de"], turn) {
             files.gives(&over(name), &expected);
             assert!(remarks(&files).contains("was read by value"), "{query}");
         }

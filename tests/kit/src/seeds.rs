@@ -57,15 +57,26 @@ pub fn side_by_side(seeds: Range<u64>, run: impl Fn(u64) -> bool + Sync) {
     });
 }
 
-/// Returns every third case, from the one that `turn` chooses. With `VIVAT_ALL_CASES`, which the
-/// slow tests set, it returns all.
+/// Returns true if `VIVAT_ALL_CASES` is set, as it is for the slow tests.
+#[must_use]
+pub fn runs_all_cases() -> bool {
+    std::env::var_os("VIVAT_ALL_CASES").is_some()
+}
+
+/// Returns every third case, from the one that `turn` chooses, or [all](runs_all_cases).
 pub fn sample<T>(cases: impl IntoIterator<Item = T>, turn: usize) -> impl Iterator<Item = T> {
-    let step = if std::env::var_os("VIVAT_ALL_CASES").is_some() {
-        1
-    } else {
-        3
-    };
+    let step = if runs_all_cases() { 1 } else { 3 };
     cases.into_iter().skip(turn % step).step_by(step)
+}
+
+/// Returns the one case that `turn` chooses, or [all](runs_all_cases).
+pub fn one_in_turn<T, const N: usize>(cases: [T; N], turn: usize) -> impl Iterator<Item = T> {
+    let (first, count) = if runs_all_cases() {
+        (0, N)
+    } else {
+        (turn % N, 1)
+    };
+    cases.into_iter().skip(first).take(count)
 }
 
 #[cfg(test)]
