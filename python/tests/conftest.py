@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
+import resource
 import shutil
 import signal
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
@@ -33,6 +34,41 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.write_line(f"SKIPPED: {reason} ({report.nodeid})")
 
 
+def processor_seconds() -> float:
+    """Returns the time of this process, and of the children that it has waited for."""
+    usages = map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+    return sum(usage.ru_utime + usage.ru_stime for usage in usages)
+
+
+class CostClock:
+    """Records processor time for `.ci/run`, each second under one name."""
+
+    def __init__(self) -> None:
+        self.charged_seconds = 0.0
+
+    def charge(self, name: str) -> None:
+        """Records the time since the last call."""
+        now = processor_seconds()
+        if path := os.environ.get("CI_COSTS"):
+            with open(path, "a") as costs:
+                costs.write(f"test\t{name}\t{now - self.charged_seconds:.2f}\n")
+        self.charged_seconds = now
+
+
+COST_CLOCK = CostClock()
+
+
+def pytest_collection_finish() -> None:
+    COST_CLOCK.charge("(importing and collecting the tests of Python)")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    result = yield
+    COST_CLOCK.charge(item.nodeid)
+    return result
+
+
 @pytest.fixture(autouse=True)
 def no_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Hides the clusters that the user's own settings name, and keeps temporary files apart."""
@@ -48,6 +84,7 @@ def no_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[vivat.Cluster]:
     """Starts a secured cluster of one master and one worker."""
     yield from started(tmp_path_factory.mktemp("cluster") / "dir")
+    COST_CLOCK.charge("(the cluster that the tests of Python share)")
 
 
 @pytest.fixture

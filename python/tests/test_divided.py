@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 from distant_store import DistantStore
+from slow_cases import slow
 
 from vivat.command import binary
 
@@ -26,7 +27,7 @@ def run(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run([binary(), *words], capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize("delimiter", [",", ";"])
+@pytest.mark.parametrize("delimiter", [slow(","), ";"])
 def test_object_is_divided_between_records(store: DistantStore, delimiter: str) -> None:
     # Most lines are within quotes, and look like rows.
     note = "-1,x\n" * 30

@@ -36,6 +36,7 @@ def test_a_thread_that_is_left_does_not_hold_the_task(ten: vivat.Flow[str]) -> N
     assert flow.count(param="timeout=20s") == 10
 
 
+@pytest.mark.slow
 def test_a_large_value_passes_two_shuffles_and_returns() -> None:
     large = vivat.items([7_000_000]).map(numpy.arange).key_by(len).group()
     ((_, (_, [array])),) = large.key_by(len).reduce(min).collect(reducers=1)

@@ -41,6 +41,7 @@ def test_monte_carlo_is_as_close_as_a_million_points_are_and_repeats() -> None:
     assert printed("monte_carlo.py") == estimate
 
 
+@pytest.mark.slow
 def test_sweep_fits_only_its_new_depths() -> None:
     pytest.importorskip("sklearn")
     from sklearn import datasets, model_selection, tree

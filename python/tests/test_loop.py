@@ -18,6 +18,7 @@ import pandas
 import pyarrow
 import pytest
 from pyarrow import parquet
+from slow_cases import slow
 
 import vivat
 from vivat.arrow import table_of
@@ -50,7 +51,7 @@ def random_rows(dice: random.Random) -> list[dict[str, Any]]:
     return [{name: makers[name]() for name in names} for _ in range(dice.randint(1, 4))]
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", [1, 2, 4, *map(slow, (0, 3, 5, 6, 7))])
 def test_random_flow_equals_a_loop_and_reads_back_equal(seed: int) -> None:
     def dated(row: Any) -> Any:
         return {**row, "day": date(2026, 1, 1 + row["key"]) if row["key"] else None}

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from conftest import ROOT
+from slow_cases import slow
 from waiting import wait_until
 
 import vivat
@@ -52,7 +53,7 @@ def processes(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return started
 
 
-@pytest.mark.parametrize("where", ["embedded", "far_cluster"])
+@pytest.mark.parametrize("where", [slow("embedded"), "far_cluster"])
 def test_round_of_pagerank_starts_at_most_eight_processes(
     where: str, processes: list[str], request: pytest.FixtureRequest
 ) -> None:

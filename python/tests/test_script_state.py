@@ -87,6 +87,7 @@ def test_generator_of_a_module_differs_for_each_item(settings: Any) -> None:
     assert len(set(vivat.items(range(20)).flat_map(draw).collect())) == 40
 
 
+@pytest.mark.slow
 def test_all_generators_differ_between_inputs_and_jobs_and_repeat_with_their_seeds() -> None:
     def two_jobs() -> list[float]:
         random.seed(1)

@@ -151,6 +151,7 @@ fn one_key_for_everything_is_one_line() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_million_empty_lines_are_a_million_records_without_a_word() {
     let dir = workspace();
     write(dir.path(), "empty.txt", &b"\n".repeat(1_000_000));

@@ -66,6 +66,7 @@ fn random_keys_lose_and_double_nothing_when_worker_and_leader_die_amid_reduces()
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_keys_lose_and_double_nothing_when_a_worker_dies_amid_maps_with_backups() {
     let mut cluster = start(RANDOM_KEYS);
     let held = cluster.hold_maps();

@@ -199,6 +199,7 @@ fn slow_syncs_elect_nobody_with_a_single_thread_and_a_blocked_one_does() {
 }
 
 #[test]
+#[ignore = "timed"]
 fn a_panic_in_the_log_or_in_apply_ends_an_idle_process_within_two_seconds() {
     let mut cluster = Cluster::start(SHAPE);
     let mut load = Load::new(&cluster);

@@ -97,6 +97,7 @@ fn assert_refuses(cluster: &Cluster, seat: usize, unknown: &str) {
 }
 
 #[test]
+#[ignore = "timed"]
 fn a_leader_that_only_speaks_or_only_hears_is_replaced_and_never_one_of_two() {
     let cluster = Cluster::start_proxied(SHAPE);
     let job = many_maps("out");

@@ -8,6 +8,7 @@ use std::fs;
 use std::path::Path;
 
 use vivat_testkit::failpoints::{Orders, once, points_in};
+use vivat_testkit::seeds::one_in_turn;
 
 use crate::faults::{assert_accounted, await_true};
 use crate::harness::{Cluster, JobView, Shape, describe, output_bytes, vivat};
@@ -124,11 +125,11 @@ impl Bench {
         (view, deaths)
     }
 
-    /// Makes every action happen at one failpoint, in as many jobs as that takes. After a
+    /// Makes these actions happen at one failpoint, in as many jobs as that takes. After a
     /// crash, a job may not reach the failpoint again, or not at all if one worker does all
     /// the work.
-    fn strike(&mut self, point: &str) {
-        let orders = ACTIONS.map(|action| once(point, action));
+    fn strike(&mut self, point: &str, actions: &[&str]) {
+        let orders: Vec<String> = actions.iter().map(|action| once(point, action)).collect();
         self.orders.give(&orders);
         let mut all_deaths = 0;
         for _ in 0..JOBS_MAX {
@@ -144,7 +145,8 @@ impl Bench {
         }
         assert_eq!(self.orders.struck(), orders, "{point} was not hit");
         self.orders.clear();
-        assert!(all_deaths > 0, "{point}: no worker died");
+        let kills = actions.contains(&"kill");
+        assert!(all_deaths > 0 || !kills, "{point}: no worker died");
     }
 
     /// Checks that the output is this job's, equals the oracle's, and that no other files are
@@ -196,8 +198,8 @@ fn strike_all(mut bench: Bench, points: &[&str]) {
     let id = bench.submit();
     bench.cluster.await_success(&id);
     bench.assert_output(&id, "no point");
-    for point in points {
-        bench.strike(point);
+    for (turn, point) in points.iter().enumerate() {
+        bench.strike(point, &Vec::from_iter(one_in_turn(ACTIONS, turn)));
     }
     bench.assert_nothing_left();
     bench.cluster.assert_serves_another_job();

@@ -5,6 +5,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use vivat_testkit::seeds::one_in_turn;
+
 use crate::disk_mounts::LossyDisk;
 use crate::harness::{command, describe, output_bytes, parse, vivat};
 
@@ -85,7 +87,7 @@ fn word_count_knows_its_parameters() {
 #[test]
 fn word_count_does_not_depend_on_how_the_input_is_split() {
     let whole = run(&[], "word-count");
-    for split in ["1", "7", "100", "2536"] {
+    for split in one_in_turn(["1", "7", "100", "2536"], 2) {
         assert!(
             run(&["--split-size", split], "word-count") == whole,
             "split {split}"

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use vivat_testkit::files;
+use vivat_testkit::seeds::runs_all_cases;
 
 use crate::each;
 use crate::harness::{Cluster, Extras, Setup, at, describe, parse};
@@ -18,8 +19,17 @@ fn releases() -> Vec<PathBuf> {
     let entries = fs::read_dir(fixture("")).expect("it is in the checkout");
     let paths = entries.map(|entry| entry.expect("it can be listed").path());
     let is_release = |path: &PathBuf| path.join("backup.vivat").is_file();
-    let releases: Vec<PathBuf> = paths.filter(is_release).collect();
+    let mut releases: Vec<PathBuf> = paths.filter(is_release).collect();
+    releases.sort();
     assert!(!releases.is_empty(), "there is no release");
+    releases
+}
+
+/// Returns the oldest and the newest of these, or all for the slow tests.
+fn oldest_and_newest<T>(mut releases: Vec<T>) -> Vec<T> {
+    if !runs_all_cases() {
+        releases.drain(1..releases.len() - 1);
+    }
     releases
 }
 
@@ -48,7 +58,7 @@ fn printed(cluster: &Cluster, args: &[&str]) -> String {
 
 #[test]
 fn clusters_of_older_releases_keep_their_jobs_and_data() {
-    for release in releases() {
+    for release in oldest_and_newest(releases()) {
         let is_first = release.ends_with("0.1.0");
         let submitter = if is_first { "" } else { "0@laptop" };
         let cluster = resume(release);
@@ -117,7 +127,8 @@ fn group_by_over_parquet_that_an_older_release_has_begun_is_finished() {
 
 #[test]
 fn query_that_an_older_release_left_between_two_stages_is_finished() {
-    for name in ["query-0.3.0", "query-0.4.0", "query-0.5.0"] {
+    let names = vec!["query-0.3.0", "query-0.4.0", "query-0.5.0", "query-0.6.0"];
+    for name in oldest_and_newest(names) {
         let cluster = resume(fixture(name));
         cluster.await_success("job-1");
         let expected = "rest,total\n0,1501500\n1,1499500\n2,1500500\n";
@@ -182,7 +193,7 @@ fn load_another_file(name: &str, text: &str, query: &str) -> String {
 
 #[test]
 fn load_goes_on_from_the_ledgers_of_an_older_release() {
-    for name in ["delta-0.4.0", "delta-0.5.0"] {
+    for name in ["delta-0.4.0", "delta-0.5.0", "delta-0.6.0"] {
         let rows = load_another_file(name, "id,shop\n3,south\n", "from raw");
         assert_eq!(rows, "id,shop\n1,north\n2,north\n3,south\n", "{name}");
     }
@@ -192,8 +203,11 @@ fn load_goes_on_from_the_ledgers_of_an_older_release() {
 #[test]
 fn load_uses_the_types_that_an_older_release_has_remembered() {
     let query = "select ms / 1000 as seconds, cast(price as double) as price from raw";
-    let rows = load_another_file("types-0.5.0", "ms;price\n900;1.200\n", query);
-    assert_eq!(rows, "seconds,price\n0.90000,1200.0\n1.50050,1234.5\n");
+    for name in ["types-0.5.0", "types-0.6.0"] {
+        let rows = load_another_file(name, "ms;price\n900;1.200\n", query);
+        let expected = "seconds,price\n0.90000,1200.0\n1.50050,1234.5\n";
+        assert_eq!(rows, expected, "{name}");
+    }
 }
 
 /// The result has `a` and `b`. A later job has finished `c`, and failed at `d`.
@@ -202,6 +216,7 @@ fn results_and_pending_files_of_an_older_release_are_reused() {
     assert_reused("each-0.3.0");
     assert_reused("each-0.4.0");
     assert_reused("each-0.5.0");
+    assert_reused("each-0.6.0");
 }
 
 fn assert_reused(name: &str) {

@@ -181,6 +181,7 @@ fn worker_killed_while_a_sort_samples_costs_nothing_of_the_result() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn worker_killed_in_the_close_of_the_sample_costs_nothing_of_the_result() {
     worker_dies_at("close-done", 0, "close");
 }

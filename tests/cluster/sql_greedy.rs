@@ -4,6 +4,8 @@ use std::fs;
 use std::thread;
 use std::time::Duration;
 
+use vivat_testkit::seeds::runs_all_cases;
+
 use crate::faults::await_true;
 use crate::harness::{Cluster, Extras, Shape, describe};
 use crate::owners::write_identity;
@@ -145,7 +147,11 @@ fn greedy_queries_harm_neither_the_worker_nor_another_owners_job() {
             peak_kib
         });
         for line in QUERIES.lines().filter(|line| !line.starts_with("--")) {
-            check(&cluster, worker, line);
+            match line.strip_prefix("slow ") {
+                Some(variant) if runs_all_cases() => check(&cluster, worker, variant),
+                Some(_) => {}
+                None => check(&cluster, worker, line),
+            }
         }
         drop(running);
         watcher.join().unwrap()

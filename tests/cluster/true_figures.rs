@@ -128,6 +128,7 @@ fn assert_maps_are_in_place(cluster: &Cluster, job: &str, submitted: Timestamp) 
 }
 
 #[test]
+#[ignore = "slow"]
 fn timeline_follows_the_clock_when_both_followers_freeze() {
     assert_timeline_follows_the_clock([1, 2]);
 }

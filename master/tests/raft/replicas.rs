@@ -230,6 +230,7 @@ async fn leader_without_a_quorum_neither_writes_nor_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed"]
 async fn leadership_is_handed_over_without_an_election_timeout() {
     let mut cluster = Cluster::new(3);
     // A busy target has time to take over, and no election can end within the two seconds below.
@@ -306,6 +307,7 @@ async fn leader_that_gives_its_place_away_is_not_confirmed_any_more() {
 /// The kernel of a killed process refuses connections, unlike that of a slow leader. So followers
 /// wait only for the lease, and not for the election timeout as well.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed"]
 async fn followers_of_a_process_that_ended_wait_for_its_lease_alone() {
     // The wait is the rest of the lease. The election timeout would double it.
     let lease = Duration::from_millis(2_500)..Duration::from_millis(5_500);

@@ -1,11 +1,17 @@
 //! Runs the binary as users do.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use super::Cluster;
+use super::costs::{self, Account};
 use super::identities::CONFIG_HOME;
 
 /// Limit for one client command. The client itself gives up after 10 s without a leader.
@@ -40,15 +46,51 @@ pub fn vivat(dir: &Path, cluster: Option<&str>, args: &[&str]) -> Output {
     output(command(dir), cluster, args)
 }
 
-fn output(command: Command, cluster: Option<&str>, args: &[&str]) -> Output {
-    let mut command = assert_cmd::Command::from_std(command);
+fn output(mut command: Command, cluster: Option<&str>, args: &[&str]) -> Output {
     if let Some(addresses) = cluster {
         command.env("VIVAT_CLUSTER", addresses);
     }
-    command.args(args).timeout(COMMAND_DEADLINE);
-    command
-        .output()
-        .unwrap_or_else(|error| panic!("vivat {args:?}: {error}"))
+    output_of(command.args(args))
+}
+
+/// Runs a command with an empty pipe as its stdin, and kills it after [`COMMAND_DEADLINE`].
+pub fn output_of(command: &mut Command) -> Output {
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    drop(child.stdin.take());
+    let stdout = child.stdout.take().expect("it is piped");
+    let stderr = child.stderr.take().expect("it is piped");
+    let pid = Pid::from_child(&child);
+
+    // The child is reaped only after these threads, so its pid cannot go to another process.
+    let (stdout, stderr) = thread::scope(|scope| {
+        let (running, ended) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            if ended.recv_timeout(COMMAND_DEADLINE) == Err(RecvTimeoutError::Timeout) {
+                kill_process(pid, Signal::KILL).expect("an own child can be killed");
+            }
+        });
+        let stderr = scope.spawn(|| read_all(stderr));
+        let stdout = read_all(stdout);
+        costs::await_end(&child);
+        drop(running);
+        (stdout, stderr.join().expect("a pipe can be read"))
+    });
+    Output {
+        status: Account::current().wait(&mut child),
+        stdout,
+        stderr,
+    }
+}
+
+fn read_all(mut pipe: impl Read) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    pipe.read_to_end(&mut bytes).expect("a pipe can be read");
+    bytes
 }
 
 /// A command that runs the binary, without the caller's environment variables that could affect it.

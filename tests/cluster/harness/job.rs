@@ -93,27 +93,17 @@ impl Cluster {
             .collect()
     }
 
-    /// Polls until `wanted` accepts the job. Fails if the job ends before that.
-    pub fn await_job(&self, job: &str, what: &str, wanted: impl Fn(&JobView) -> bool) -> JobView {
-        let seen = self.poll(
-            what,
-            || self.show(job),
-            |view| wanted(view) || view.is_final(),
-        );
-        assert!(wanted(&seen), "{job} ended before {what}: {}", seen.0);
-        seen
-    }
-
     /// Waits for the job's success.
     pub fn await_success(&self, job: &str) -> JobView {
-        self.wait(job);
-        self.await_job(job, "success", |view| view.state() == "succeeded")
+        let view = self.await_job_end(job);
+        assert!(view.state() == "succeeded", "{job} has ended: {}", view.0);
+        view
     }
 
     /// Waits for the job's end, whether it succeeds or not.
     pub fn await_job_end(&self, job: &str) -> JobView {
         self.wait(job);
-        self.await_job(job, "its end", JobView::is_final)
+        self.poll("its end", || self.show(job), JobView::is_final)
     }
 
     /// One process that waits, instead of many that look. What it says of the end does not matter

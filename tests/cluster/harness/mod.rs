@@ -7,6 +7,7 @@
 //! print the last lines of all logs, as every failed test does.
 
 pub mod commands;
+mod costs;
 mod files;
 mod held_tasks;
 mod identities;
@@ -20,6 +21,7 @@ mod setup;
 mod terminal;
 mod ui;
 mod view;
+mod waiting;
 pub mod web;
 pub mod words;
 
@@ -39,6 +41,7 @@ use vivat_testkit::failpoints::{Orders, VARIABLE};
 use vivat_testkit::files::copy;
 
 pub use commands::{binary, command, command_of, describe, parse, vivat};
+pub use costs::Account;
 pub use held_tasks::HeldTasks;
 pub use identities::{CONFIG_HOME, Identities};
 pub use job::{Job, assert_same_as_oracle, output_bytes};
@@ -52,11 +55,8 @@ pub use vivat_testkit::ports::free_address;
 
 /// Far longer than anything takes on a busy machine with two cores.
 pub const DEADLINE: Duration = Duration::from_secs(300);
-/// Each poll starts a process, so the pause between two is a share of the time waited so far,
-/// within these bounds.
+/// The shortest pause between two polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(300);
-const POLL_SHARE: u32 = 8;
 /// How many starts are tried, because a port may be taken in the meantime.
 const STARTS_MAX: u32 = 5;
 /// The exit code of a server whose port is taken.
@@ -247,16 +247,6 @@ impl Cluster {
         output.status.success().then(|| Status(parse(&output)))
     }
 
-    /// Polls until `wanted` accepts the status that one master reports.
-    pub fn await_status_of(
-        &self,
-        seat: usize,
-        what: &str,
-        wanted: impl Fn(&Status) -> bool,
-    ) -> Status {
-        self.poll(what, || self.status_of(seat), wanted)
-    }
-
     /// Returns a number from one master's `/metrics`, or `None` while the master joins its
     /// peers. `name` includes the labels, but not the prefix `vivat_master_`.
     pub fn metric(&self, seat: usize, name: &str) -> Option<u64> {
@@ -268,11 +258,6 @@ impl Cluster {
     pub fn status(&self) -> Option<Status> {
         let output = self.vivat(&["cluster", "status", "-o", "json"]);
         output.status.success().then(|| Status(parse(&output)))
-    }
-
-    /// Polls until `wanted` accepts the status.
-    pub fn await_status(&self, what: &str, wanted: impl Fn(&Status) -> bool) -> Status {
-        self.poll(what, || self.status(), wanted)
     }
 
     pub fn worker(&mut self, index: usize) -> &mut Process {
@@ -478,6 +463,7 @@ impl Cluster {
         let deadline = Instant::now() + DEADLINE;
         let shape = self.setup.shape;
         let workers = u64::try_from(shape.workers).expect("few");
+        let client = self.client();
         while Instant::now() < deadline {
             let masters = self.masters.iter_mut().map(|it| &mut it.process);
             let mut all = masters.chain(self.workers.iter_mut().map(|it| &mut it.process));
@@ -486,7 +472,7 @@ impl Cluster {
                 assert!(conflict, "{status}\n{}", self.log_tails());
                 return false;
             }
-            let up = self.status().is_some_and(|status| {
+            let up = waiting::preview_status(&client).is_some_and(|status| {
                 status.leader().is_some()
                     && status.workers_live() == workers
                     && status.masters_reachable() == shape.masters
@@ -497,27 +483,6 @@ impl Cluster {
             thread::sleep(2 * POLL_INTERVAL);
         }
         panic!("the cluster did not come up\n{}", self.log_tails());
-    }
-
-    pub fn poll<T: std::fmt::Debug>(
-        &self,
-        what: &str,
-        look: impl Fn() -> Option<T>,
-        wanted: impl Fn(&T) -> bool,
-    ) -> T {
-        let began = Instant::now();
-        let mut last = None;
-        while began.elapsed() < DEADLINE {
-            if let Some(seen) = look() {
-                if wanted(&seen) {
-                    return seen;
-                }
-                last = Some(seen);
-            }
-            // Only a pause between two polls.
-            thread::sleep((began.elapsed() / POLL_SHARE).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX));
-        }
-        panic!("{what}: did not happen within {DEADLINE:?}; last seen: {last:?}");
     }
 
     fn log_tails(&self) -> String {

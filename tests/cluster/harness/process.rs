@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
 use super::POLL_INTERVAL;
+use super::costs::Account;
 
 /// How many of a log's last lines a failed test prints.
 const TAIL_LINES: usize = 30;
@@ -21,6 +22,7 @@ const TAIL_LINE_CHARS: usize = 240;
 pub struct Process {
     name: String,
     child: Child,
+    account: Account,
     log: PathBuf,
 }
 
@@ -42,6 +44,7 @@ impl Process {
         Self {
             name: name.to_owned(),
             child,
+            account: Account::current(),
             log: log.to_owned(),
         }
     }
@@ -50,7 +53,7 @@ impl Process {
     pub fn kill(&mut self) {
         // This fails only if the process has already ended, which is fine.
         let _ended = self.child.kill();
-        self.child.wait().expect("an own child can be waited for");
+        self.account.wait(&mut self.child);
     }
 
     /// Sends SIGSTOP: the process stays alive but does nothing.
@@ -70,7 +73,7 @@ impl Process {
 
     /// Its exit status, or `None` while it runs.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().expect("an own child can be asked")
+        self.account.try_wait(&mut self.child)
     }
 
     /// Waits until the process has ended by itself. Fails if that takes longer than `within`.

@@ -11,7 +11,7 @@ use std::time::Instant;
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 use rustix::termios::{Winsize, tcgetattr, tcsetwinsize};
 
-use super::{Cluster, DEADLINE, POLL_INTERVAL, binary, command_of};
+use super::{Account, Cluster, DEADLINE, POLL_INTERVAL, binary, command_of};
 
 const SIZE: Winsize = Winsize {
     ws_row: 50,
@@ -115,7 +115,7 @@ impl Terminal {
 
     /// The exit status of the command, or `None` while it runs.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().expect("an own child can be asked")
+        Account::current().try_wait(&mut self.child)
     }
 }
 
@@ -123,7 +123,7 @@ impl Drop for Terminal {
     fn drop(&mut self) {
         // This fails only if the process has already ended, which is fine.
         let _ended = self.child.kill();
-        self.child.wait().expect("an own child can be waited for");
+        Account::current().wait(&mut self.child);
     }
 }
 

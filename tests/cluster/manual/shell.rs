@@ -19,7 +19,7 @@ use rustix::termios::{Winsize, tcsetwinsize};
 use vivat_testkit::{files, python};
 
 use super::blocks::{Block, Exchange, Language};
-use crate::harness::{CONFIG_HOME, Cluster, DEADLINE, Shape};
+use crate::harness::{Account, CONFIG_HOME, Cluster, DEADLINE, Shape};
 use crate::programs::ROOT;
 
 /// All that the shell finds in its `PATH`, beside `vivat`.
@@ -215,7 +215,7 @@ fn run_in_terminal(mut shell: Command) -> String {
     let _ended_or_late = reading.recv_timeout(DEADLINE);
     // The shell is not reaped yet, so no other group can have its id.
     let _gone = kill_process_group(Pid::from_child(&child), Signal::KILL);
-    child.wait().expect("an own child can be waited for");
+    Account::current().wait(&mut child);
     let printed = reader.join().expect("reading does not panic");
     String::from_utf8_lossy(&printed).replace('\r', "")
 }

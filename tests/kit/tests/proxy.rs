@@ -125,6 +125,7 @@ async fn a_rule_that_met_nothing_has_no_evidence() {
 }
 
 #[tokio::test]
+#[ignore = "timed"]
 async fn delayed_bytes_come_late_and_in_order_but_not_one_by_one() {
     let rig = Rig::new().await;
     let mut pair = rig.pair().await;
@@ -292,6 +293,7 @@ async fn a_reset_ends_living_connections_and_those_to_come() {
 }
 
 #[tokio::test]
+#[ignore = "timed"]
 async fn bandwidth_is_what_it_is_limited_to() {
     let rig = Rig::new().await;
     let mut pair = rig.pair().await;

@@ -14,6 +14,7 @@ use vivat_programs::{OracleInput, Parameters, expand, find, validate_parameters}
 use vivat_shared::attempt::Counters;
 use vivat_shared::job::{InputFormat, StepSpec};
 use vivat_shared::reading::{Reading, TableFormat};
+use vivat_testkit::seeds::sample;
 
 /// Input files of one test.
 pub struct Inputs {
@@ -241,22 +242,24 @@ impl Inputs {
         splits: &[u64],
         memories: &[usize],
     ) {
-        for reducers in [1, 2, 7] {
+        for (turn, reducers) in [1, 2, 7].into_iter().enumerate() {
             let expected = self.expected(program, parameters, reducers);
+            let mut shapes = Vec::new();
             for &split_bytes in splits {
-                for &memory_bytes in memories {
-                    let shape = Shape {
-                        split_bytes,
-                        reducers,
-                        memory_bytes,
-                    };
-                    let (found, _) = self.run(program, parameters, shape);
-                    assert!(
-                        found == expected,
-                        "{program} {parameters:?} {shape:?}: {}",
-                        difference(&found, &expected)
-                    );
-                }
+                shapes.extend(memories.iter().map(|&memory_bytes| Shape {
+                    split_bytes,
+                    reducers,
+                    memory_bytes,
+                }));
+            }
+            // Each pair of a split and a memory meets at least one number of reducers.
+            for shape in sample(shapes, turn + 2) {
+                let (found, _) = self.run(program, parameters, shape);
+                assert!(
+                    found == expected,
+                    "{program} {parameters:?} {shape:?}: {}",
+                    difference(&found, &expected)
+                );
             }
         }
     }
