@@ -23,6 +23,8 @@ END {
     for (i = 1; i <= count; i++) {
         while (block < blocks && i > ends[block]) block++
         printf "\nFAILED: %s\n%s", names[i], said[names[i]]
-        printf "  again: cargo test-crate %s -- --include-ignored --exact %s\n", targets[block], names[i]
+        # The name of a documentation test has blanks, and changes with its line.
+        selection = targets[block] ~ /--doc/ ? "" : " -- --include-ignored --exact " names[i]
+        if (block <= listed) printf "  again: cargo test-crate %s%s\n", targets[block], selection
     }
 }

@@ -24,6 +24,21 @@ jobs:
       - run: rustup toolchain install
       - run: .ci/run all
 
+  coverage:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: rustup component add llvm-tools
+      - run: .ci/run coverage
+      - uses: actions/upload-artifact@v4
+        with:
+          name: lines-never-run
+          path: target/coverage/never-run.txt
+
   kubernetes:
     runs-on: ubuntu-24.04
     timeout-minutes: 90

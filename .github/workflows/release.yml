@@ -10,8 +10,20 @@ permissions:
   contents: read
 
 jobs:
+  # Nothing is built for a release until the long steps have passed on its commit.
+  all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: .ci/run all
+
   # From source: a checkout, a git URL, and the crates.
   source:
+    needs: all
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -23,6 +35,7 @@ jobs:
 
   # Wheels and packages run on systems as old as the one that they are built on.
   files:
+    needs: all
     strategy:
       matrix:
         include:
