@@ -143,7 +143,7 @@ pub enum PartyCommand {
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:\n  \
     vivat cluster join TOKEN\n  \
-    vivat cluster join @token.txt --context lab\n  \
+    vivat cluster join @token.txt --as lab\n  \
     vivat cluster join one:7070 --party-password-file party.txt --id alice\n\n\
     Writes an identity and a [context.NAME] beside the config file, so that commands find the \
     cluster. With a master's token it writes the authority into --dir.")]

@@ -16,7 +16,7 @@ pub struct CommandArgs {
     /// Run these programs and no others [default: all]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub programs: Vec<String>,
-    /// Confine commands: require (refuse them if the machine cannot confine them completely),
+    /// Confine commands: require (refuse them if the sandbox lacks any part but `attributes`),
     /// best-effort (as far as the machine can) or off
     #[arg(long, value_name = "HOW", default_value = "best-effort")]
     pub sandbox: SandboxMode,

@@ -199,7 +199,7 @@ pub struct RaftArgs {
     after_help = "Examples:\n  vivat health --dir /var/lib/vivat/master\n  \
     vivat health --dir /var/lib/vivat/worker --live\n\n\
     A master can serve when it knows a leader and is nearly caught up, a worker when it is \
-    registered.\n\
+    registered and its disk works.\n\
     Exit codes: 3 nothing runs there, 5 it cannot serve now."
 )]
 pub struct HealthArgs {
@@ -281,7 +281,7 @@ pub struct WorkerArgs {
     /// Name or address under which others reach it [default: the host of --listen]
     #[arg(long, value_name = "HOST")]
     pub advertise: Option<String>,
-    /// Labels for people and for placement
+    /// Labels for people to read; no job can select workers by them
     #[arg(long, value_name = "K=V,...", value_delimiter = ',')]
     pub labels: Vec<super::settings::Param>,
     /// Files and whole directories that jobs may read and write by path; `/` allows all that this
