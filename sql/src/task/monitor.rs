@@ -210,9 +210,9 @@ impl Monitor {
         })
     }
 
-    /// Lets an `unnest` keep to the small batches of a plan that saves memory.
+    /// Lets an `unnest` keep to the size of a batch, once memory has been short.
     fn with_short_lists(self: &Arc<Self>, operator: Plan) -> Plan {
-        if self.strategy < MemoryStrategy::MergedJoins {
+        if self.strategy == MemoryStrategy::Broadcast {
             return operator;
         }
         let Some(input) = long_lists::cut_input(&operator) else {

@@ -26,6 +26,14 @@ fn lists_that_are_cut_give_the_rows_of_duckdb() {
     ] {
         both.agrees(ONE_TASK, query);
     }
+    let large = "select id, unnest(arrow_cast(a, 'LargeList(Int64)')) x from t order by all";
+    let [small, large] = ["select id, unnest(a) x from t order by all", large].map(|query| {
+        both.files
+            .rows(ONE_TASK, &format!("{VIEWS} {query}"))
+            .unwrap()
+    });
+    assert_eq!(small, large);
+
     let plan = both.plan(ONE_TASK, "analyze select unnest(a) from t");
     assert!(plan.contains("CutListsExec"), "{plan}");
 }
