@@ -74,6 +74,14 @@ def test_suite_has_one_answer_with_each_rule_on_and_off(suite: Tables, name: str
         assert suite.rows(query, switches) == expected, switches
 
 
+def test_shared_table_has_the_same_plan_in_two_processes(tables: Tables) -> None:
+    query = """explain with w as
+            (select *, row_number() over (partition by price order by sale_id) r from sales)
+        select x.sale_id, y.sale_id from w x join w y using (r) where x.price = 1 and y.price = 2"""
+    one, other = (tables.run(query, "", IN_STAGES) for _ in range(2))
+    assert one == other and "once for 2 uses" in one
+
+
 @pytest.mark.parametrize("name", SUITE)
 def test_suite_has_the_same_plans_in_two_processes(suite: Tables, name: str) -> None:
     one, other = (suite.run(f"explain {SUITE[name]}", "all=always", IN_STAGES) for _ in range(2))

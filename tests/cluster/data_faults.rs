@@ -45,7 +45,6 @@ fn worker_killed_during_put_costs_no_byte_and_no_copy_for_long() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn leader_killed_during_put_is_not_noticed_by_it() {
     let mut cluster = Cluster::start(SHAPE);
     let text = words::generate(BYTES, 22);

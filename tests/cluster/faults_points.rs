@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 use vivat_testkit::failpoints::{Orders, once, points_in};
-use vivat_testkit::seeds::one_in_turn;
+use vivat_testkit::seeds::runs_all_cases;
 
 use crate::faults::{assert_accounted, await_true};
 use crate::harness::{Cluster, JobView, Shape, describe, output_bytes, vivat};
@@ -56,6 +56,8 @@ pub const ROUND_POINTS: [&str; 2] = ["broadcast-write", "close-done"];
 const BLOCK_POINT: &str = "block-serve";
 /// They happen in this order, each once.
 pub const ACTIONS: [&str; 4] = ["error", "panic", "kill", "sleep=300"];
+/// How many of them precede the pause.
+const HARMFUL_ACTIONS: usize = 3;
 
 const JOBS_MAX: usize = 5;
 const MIB: usize = 1024 * 1024;
@@ -199,7 +201,9 @@ fn strike_all(mut bench: Bench, points: &[&str]) {
     bench.cluster.await_success(&id);
     bench.assert_output(&id, "no point");
     for (turn, point) in points.iter().enumerate() {
-        bench.strike(point, &Vec::from_iter(one_in_turn(ACTIONS, turn)));
+        // In the gate, the points take turns with the actions that do harm.
+        let harmful = &ACTIONS[turn % HARMFUL_ACTIONS..][..1];
+        bench.strike(point, if runs_all_cases() { &ACTIONS } else { harmful });
     }
     bench.assert_nothing_left();
     bench.cluster.assert_serves_another_job();

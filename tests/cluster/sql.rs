@@ -184,7 +184,14 @@ fn mistakes_and_tables_with_a_history_end_with_their_codes() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     fs::create_dir_all(folder.path().join("delta/_delta_log")).expect("the test owns it");
     fs::write(folder.path().join("delta/sales.csv"), SALES).expect("the test owns it");
+    let nested = format!("select {}1{}", "abs(".repeat(400), ")".repeat(400));
+    let overflow = format!("select 9223372036854775800{}", " + 1".repeat(40));
+    let doubled = (1..=20).map(|n| format!(", m{0} + m{0} as m{n}", n - 1));
+    let aliases = format!("select sum(1) as m0{}", doubled.collect::<String>());
     for (query, code, said) in [
+        (nested.as_str(), 2, "at most 300"),
+        (overflow.as_str(), 2, "overflow"),
+        (aliases.as_str(), 2, "20000 terms"),
         (
             "select prise from 'delta/sales.csv'",
             2,

@@ -194,7 +194,7 @@ fn check_prose(file: &SourceFile, violations: &mut Vec<String>) {
 
 fn check_habits(file: &SourceFile, violations: &mut Vec<String>) {
     let code = if within(file, TIMED_TESTS) {
-        strip(&file.text.replace(TIMED, ""))
+        strip(&file.text.replace(&format!("\n{TIMED}"), "\n"))
     } else {
         strip(&file.text)
     };

@@ -92,7 +92,7 @@ fn join_that_merges_its_sides_gives_the_rows_of_the_hash_join() {
         format!("{sums} from a join b on a.k is not distinct from b.k"),
         format!("{sides} select count(*) from (select k from a join b using (k) limit 5)"),
     ];
-    for query in sample(joins.iter().chain(&others), 0) {
+    for query in sample(joins.iter().chain(&others), 1) {
         (files.memory_bytes, files.reasons) = (256 << 20, Vec::new());
         let hashed = files.answer(super::ONE_TASK, query);
         // A third of a side is too large for a hash table in this memory.

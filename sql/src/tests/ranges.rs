@@ -2,7 +2,7 @@
 //! have their other cases.
 
 use vivat_shared::attempt::counters::REDUCE_SPILLED_BYTES;
-use vivat_testkit::seeds::sample;
+use vivat_testkit::seeds::runs_all_cases;
 
 use super::ONE_TASK;
 use super::witness::Witnessed;
@@ -28,13 +28,17 @@ fn range_join_whose_sides_do_not_fit_emits_each_row_once() {
         return;
     };
     both.files.memory_bytes = 2 << 20;
-    let queries = [
+    let mut queries = vec![
         "select count(*), count(a.id), count(b.id), sum(a.id * b.id)::bigint
             from a full join b on x between low and high",
-        "select count(*), sum(id)::bigint from a where exists (from b where x > low + 9000)",
         "select count(*), sum(id)::bigint from b where not exists (from a where x > high)",
     ];
-    for query in sample(queries, 0) {
+    if runs_all_cases() {
+        queries.push(
+            "select count(*), sum(id)::bigint from a where exists (from b where x > low + 9000)",
+        );
+    }
+    for query in queries {
         agrees_and_spills(&mut both, query);
     }
 }

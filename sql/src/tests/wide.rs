@@ -3,8 +3,6 @@
 
 use std::sync::atomic::Ordering;
 
-use vivat_testkit::seeds::sample;
-
 use super::StageRun;
 use super::witness::Witnessed;
 
@@ -134,7 +132,7 @@ fn join_builds_its_table_from_the_side_that_has_turned_out_smaller() {
     let Some((mut narrow, mut wide)) = tables(4).zip(tables(64)) else {
         return;
     };
-    for query in sample(&queries, 0) {
+    for query in &queries {
         narrow.agrees(SPLIT_BYTES, query);
     }
 

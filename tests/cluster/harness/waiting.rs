@@ -4,6 +4,7 @@
 //! through a client of its own, and builds the JSON with the views of the command line. Once the
 //! condition holds, it runs the command, and only that answer counts.
 
+use std::cell::Cell;
 use std::fmt::Debug;
 use std::sync::{LazyLock, mpsc};
 use std::thread;
@@ -18,6 +19,8 @@ use super::{Cluster, DEADLINE, JobView, POLL_INTERVAL, Status};
 /// The pause between two polls is a share of the time waited so far, up to this bound.
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(300);
 const POLL_SHARE: u32 = 8;
+/// The command runs at least this often, because it adds a few fields, such as `full_workers`.
+const PREVIEWS_MAX: Duration = Duration::from_secs(3);
 
 /// Runs the calls of all waits, so that they also work on a thread that is within another runtime.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
@@ -88,7 +91,7 @@ impl Cluster {
         seen
     }
 
-    /// Like [`Self::poll`] with `command`, but runs it only if `wanted` accepts the `preview`.
+    /// Like [`Self::poll`] with `command`, but seldom runs it while `wanted` refuses `preview`.
     fn poll_and_confirm<T: Debug>(
         &self,
         what: &str,
@@ -96,10 +99,17 @@ impl Cluster {
         command: impl Fn() -> Option<T>,
         wanted: impl Fn(&T) -> bool,
     ) -> T {
+        let confirmed_at = Cell::new(Instant::now());
         let look = || match preview() {
-            Some(seen) if !wanted(&seen) => Some(seen),
+            Some(seen) if !wanted(&seen) && confirmed_at.get().elapsed() < PREVIEWS_MAX => {
+                Some(seen)
+            }
             // The command may have an identity or know a master that the preview lacks.
-            Some(_) | None => command(),
+            Some(_) | None => {
+                let seen = command();
+                confirmed_at.set(Instant::now());
+                seen
+            }
         };
         self.poll(what, look, &wanted)
     }
