@@ -25,6 +25,7 @@ END {
         printf "\nFAILED: %s\n%s", names[i], said[names[i]]
         # The name of a documentation test has blanks, and changes with its line.
         selection = targets[block] ~ /--doc/ ? "" : " -- --include-ignored --exact " names[i]
-        if (block <= listed) printf "  again: cargo test-crate %s%s\n", targets[block], selection
+        # A binary that has crashed is listed without a result. The two lists do not match then.
+        if (blocks == listed) printf "  again: cargo test-crate %s%s\n", targets[block], selection
     }
 }

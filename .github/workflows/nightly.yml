@@ -33,11 +33,13 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install
       - run: rustup component add llvm-tools
-      - run: .ci/run coverage
+      # With this variable, .ci/run builds in the checkout and not in its cache.
+      - run: CARGO_TARGET_DIR=target .ci/run coverage
       - uses: actions/upload-artifact@v4
         with:
           name: lines-never-run
           path: target/coverage/never-run.txt
+          if-no-files-found: error
 
   kubernetes:
     runs-on: ubuntu-24.04
