@@ -38,7 +38,7 @@ fn of_0_1_0() -> tempfile::TempDir {
     for (compression, map) in SEGMENTS {
         let target = segment(temp.path(), map);
         fs::create_dir_all(target.parent().unwrap()).unwrap();
-        let released = format!("engine/tests/released/0.1.0/{compression}.seg");
+        let released = format!("../engine/tests/released/0.1.0/{compression}.seg");
         fs::copy(here.join(released), target).unwrap();
     }
     temp
