@@ -35,7 +35,7 @@ pub fn summary(job: &JobView) -> String {
             ];
             let more = more
                 .iter()
-                .filter(|it| it.0 > 0)
+                .filter(|(count, _)| *count > 0)
                 .map(|(count, what)| format!(", {count} {what}"));
             format!(
                 "{} done{}",
@@ -101,7 +101,7 @@ pub fn rounds_table(app: &App, job: &JobView) -> Result<(), Failure> {
         let took = TimeSpan::from_ms(round.elapsed_ms);
         let metric = |name: &&str| {
             let metric = round.metrics.get(*name);
-            number(metric.map_or_else(|| "-".to_owned(), |it| readable(it.value())))
+            number(metric.map_or_else(|| "-".to_owned(), |metric| readable(metric.value())))
         };
         let front = [number(round.step), number(round.round), text(took)];
         sheet.row(front.into_iter().chain(names.iter().map(metric)));

@@ -13,7 +13,8 @@ use crate::submission::submit::submit_as;
 
 /// Runs the command.
 pub async fn each(app: &App, args: EachArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
-    let (detaches, timeout) = (args.detach, args.job.timeout);
+    let detaches = args.detach;
+    let timeout = args.job.timeout;
     let mut draft = draft(app, args, given)?;
     fit_to_cluster(app, &mut draft).await?;
     if detaches {

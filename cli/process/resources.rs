@@ -20,7 +20,8 @@ pub fn set_resources(
         );
     }
     let is_known = |name: &str| resources.numbered().any(|known| known.0 == name);
-    if let Some(Device { resource, .. }) = devices.iter().find(|it| !is_known(&it.resource)) {
+    if let Some(Device { resource, .. }) = devices.iter().find(|device| !is_known(&device.resource))
+    {
         return Err(
             Failure::usage(format!("--devices: the worker has no `{resource}`"))
                 .hint(format!("add --resources {resource}=1")),

@@ -56,13 +56,20 @@ fn half_of_the_workers_leave_amid_long_reduces_and_nothing_is_lost_or_done_again
     });
     let staying = [cluster.add_worker(), cluster.add_worker()];
     cluster.await_status("four workers", |status| status.workers_live() == 4);
-    // One of the others cannot take segments, so the leader must pass it over.
-    let orders = cluster.worker_orders(staying[0]);
-    orders.give(&[format!("{COPY_POINT} full")]);
+    // The worker that the leader chooses first cannot take segments, so it must be passed over.
+    let orders = staying.map(|index| cluster.worker_orders(index));
+    for orders in &orders {
+        orders.give(&[format!("{COPY_POINT} full")]);
+    }
 
     for index in 0..2 {
         cluster.worker(index).terminate();
     }
+    await_true("a failed copy", || {
+        orders.iter().any(|orders| orders.is_struck(COPY_POINT))
+    });
+    let with_room = usize::from(orders[0].is_struck(COPY_POINT));
+    orders[with_room].withdraw();
     let kill = cluster.kill_leader();
     cluster.await_other_leader(kill);
     for index in 0..2 {
@@ -73,7 +80,6 @@ fn half_of_the_workers_leave_amid_long_reduces_and_nothing_is_lost_or_done_again
     }
     let status = cluster.await_status("two workers stopped", |it| it.workers_stopped() == 2);
     assert_eq!(status.workers_lost(), 0);
-    assert!(!orders.struck().is_empty(), "no copy has failed");
     fs::write(cluster.path("gate"), "").expect("the test owns it");
 
     let view = cluster.await_success(&id);

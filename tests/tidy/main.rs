@@ -14,6 +14,7 @@ mod impls;
 #[path = "../surface/lists.rs"]
 mod lists;
 mod manifests;
+mod passes;
 mod rust_api;
 mod sources;
 mod tree;
@@ -94,6 +95,11 @@ fn methods_of_a_type_are_in_few_files() {
 #[test]
 fn sources_keep_to_the_style_sheet() {
     assert_none(&sources::check_style(&Tree::load()));
+}
+
+#[test]
+fn each_pass_over_a_query_names_its_tests() {
+    assert_none(&passes::check(&Tree::load()));
 }
 
 #[test]

@@ -172,7 +172,8 @@ impl Iterator for Pieces {
     type Item = Result<RecordBatch>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let (first, rows) = (self.row, self.batch.num_rows());
+        let first = self.row;
+        let rows = self.batch.num_rows();
         if first == rows {
             return None;
         }
