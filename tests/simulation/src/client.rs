@@ -4,6 +4,8 @@
 //! sometimes submits it again afterwards. It asks for the job's state, and sometimes
 //! cancels the job. The operator drains workers.
 
+use std::collections::BTreeMap;
+
 use vivat_core::command::Rejection;
 use vivat_shared::ids::{JobId, WorkerId};
 use vivat_shared::job::JobSpec;
@@ -15,6 +17,7 @@ use crate::event::{
 use crate::evidence::Fact;
 use crate::jobs;
 use crate::leader::LEASE_MS;
+use crate::recipe::Feature;
 use crate::world::World;
 
 const CALL_TIMEOUT_MS: u64 = 1_500;
@@ -49,6 +52,8 @@ pub struct Submission {
     pub spec: JobSpec,
     /// The job's id from the first answer. Later answers must return the same id (S5).
     pub job: Option<JobId>,
+    /// True if it is submitted with the hash of a request.
+    has_request: bool,
     /// True if the client will submit the job again after an answer.
     repeats: bool,
     cancels: bool,
@@ -76,6 +81,8 @@ impl Submission {
 #[derive(Debug, Default)]
 pub struct Operator {
     calls: Vec<(CallId, WorkerId, bool)>,
+    /// The workers that are stopped once they may go, and since when the operator asks that.
+    pub awaited: BTreeMap<WorkerId, u64>,
 }
 
 impl Operator {
@@ -92,6 +99,7 @@ impl World {
             key: format!("key-{at}"),
             spec,
             job: None,
+            has_request: self.recipe.has(Feature::Requests) && self.env.dice.chance(500),
             repeats: self.faulty && self.env.dice.chance(REPEATS),
             cancels: self.faulty && self.env.dice.chance(CANCELS),
             cancels_late: self.env.dice.chance(500),
@@ -105,6 +113,20 @@ impl World {
         self.client_timer(delay_ms, at, ClientTimer::Submit);
     }
 
+    /// Lets the clients go on after a restore. They submit the jobs again that it has forgotten.
+    pub fn restart_clients(&mut self, last_job: u64) {
+        for at in 0..self.submissions.len() {
+            for (call, _) in self.submissions[at].calls.clone() {
+                self.client_call_failed(at, call, None);
+            }
+            let submission = &mut self.submissions[at];
+            if submission.job.take_if(|job| job.0 > last_job).is_some() {
+                submission.cancel_answered = false;
+                self.client_timer(1, at, ClientTimer::Submit);
+            }
+        }
+    }
+
     fn client_timer(&mut self, delay_ms: u64, submission: SubmissionAt, timer: ClientTimer) {
         self.env
             .after(delay_ms, Event::Client { submission, timer });
@@ -116,7 +138,12 @@ impl World {
             (ClientTimer::Submit, _) => {
                 let key = submission.key.clone();
                 let spec = Box::new(submission.spec.clone());
-                self.ask(at, Asked::Submit, Request::Submit { key, spec });
+                let request = Request::Submit {
+                    key,
+                    spec,
+                    has_request: submission.has_request,
+                };
+                self.ask(at, Asked::Submit, request);
             }
             (ClientTimer::Cancel, Some(job))
                 if self.faulty && submission.cancels_late && !self.oracle.is_closing(job) =>
@@ -226,6 +253,7 @@ impl World {
             | Response::Delivery(_)
             | Response::Verdicts(_)
             | Response::Dataset { .. }
+            | Response::MayGo
             | Response::Place(_)
             | Response::BlockOrders(_)
             | Response::Located { .. } => {
@@ -309,6 +337,7 @@ impl World {
             | Response::Verdicts(_)
             | Response::Located { .. }
             | Response::Dataset { .. }
+            | Response::MayGo
             | Response::Place(_)
             | Response::BlockOrders(_)
             | Response::NotLeader { .. }

@@ -5,8 +5,11 @@
 //! order of (time, sequence number). So two runs of the same seed are identical to the
 //! byte.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::mem::{Discriminant, discriminant};
+
+use vivat_core::command::Command;
 
 use crate::event::Event;
 use crate::evidence::{Evidence, Fact};
@@ -36,6 +39,8 @@ pub struct Environment {
     pub evidence: Evidence,
     /// The current fault rates.
     pub fault_rates: FaultRates,
+    /// The kinds of commands that the log has had, with their names.
+    commands: Vec<(Discriminant<Command>, String)>,
     agenda: BTreeMap<(u64, u64), Event>,
     sequence: u64,
     trace: Option<String>,
@@ -50,6 +55,7 @@ impl Environment {
             dice: Prng::of_seed(seed),
             evidence: Evidence::default(),
             fault_rates: FaultRates::default(),
+            commands: Vec::new(),
             agenda: BTreeMap::new(),
             sequence: 0,
             trace: traced.then(String::new),
@@ -73,6 +79,21 @@ impl Environment {
     /// Counts a fact.
     pub fn note(&mut self, fact: Fact) {
         self.evidence.note(fact, 1);
+    }
+
+    /// Records that the log has a command.
+    pub fn note_command(&mut self, command: &Command) {
+        let kind = discriminant(command);
+        if !self.commands.iter().any(|(known, _)| *known == kind) {
+            let text = format!("{command:?}");
+            let name = text.chars().take_while(char::is_ascii_alphabetic);
+            self.commands.push((kind, name.collect()));
+        }
+    }
+
+    /// Returns the names of the commands that the log has had.
+    pub fn command_names(&self) -> BTreeSet<String> {
+        self.commands.iter().map(|(_, name)| name.clone()).collect()
     }
 
     /// Adds a line to the trace, if there is one.

@@ -3,12 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_core::command::{DatasetSeal, HeldSegments, Rejection, WorkerInfo};
+use vivat_core::health::Checks;
 use vivat_core::leaving::LeaveRequest;
-use vivat_core::placement::CopyOrder;
+use vivat_core::placement::{CopyOrder, Handover};
 use vivat_shared::attempt::{Assignment, FetchFailure, Outcome, PlanChunk, SegmentLocation};
 use vivat_shared::dataset::{BlockSummary, DatasetSpec, ReplicatedBlock};
 use vivat_shared::ids::{AttemptId, BlockId, DatasetId, JobId, WorkerEpoch, WorkerId};
 use vivat_shared::job::JobSpec;
+use vivat_shared::run_time::RunReport;
+use vivat_shared::secrets::Announcement;
+use vivat_shared::view::WorkerLimit;
 
 use crate::raft::Append;
 
@@ -59,11 +63,11 @@ pub enum Request {
         worker: WorkerEpoch,
         held: Vec<HeldSegments>,
     },
-    Heartbeat {
+    Heartbeat(Box<Heartbeat>),
+    Announce {
         worker: WorkerEpoch,
-        held: Vec<AttemptId>,
-        running: BTreeSet<AttemptId>,
-        jobs: Vec<JobId>,
+        sequence: u64,
+        secrets: Announcement,
     },
     Pull {
         worker: WorkerEpoch,
@@ -73,7 +77,7 @@ pub enum Request {
     },
     Report {
         worker: WorkerEpoch,
-        reports: Vec<(AttemptId, Outcome)>,
+        reports: Vec<(AttemptId, Outcome, RunReport)>,
     },
     AppendPlan {
         worker: WorkerEpoch,
@@ -92,6 +96,7 @@ pub enum Request {
     Submit {
         key: String,
         spec: Box<JobSpec>,
+        has_request: bool,
     },
     Cancel {
         job: JobId,
@@ -103,7 +108,16 @@ pub enum Request {
     Status {
         job: JobId,
     },
-    Leave(LeaveRequest),
+    /// Asks to leave the list of workers.
+    Leave {
+        request: LeaveRequest,
+        deadline_ms: Option<u64>,
+    },
+    /// Asks to be drained, and whether the worker may end.
+    DrainSelf {
+        worker: WorkerEpoch,
+        deadline_ms: u64,
+    },
     Drain {
         worker: WorkerId,
         draining: bool,
@@ -137,6 +151,17 @@ pub enum Request {
     },
 }
 
+/// What a worker tells once a second.
+#[derive(Debug, Clone)]
+pub struct Heartbeat {
+    pub worker: WorkerEpoch,
+    pub held: Vec<AttemptId>,
+    pub running: BTreeSet<AttemptId>,
+    pub jobs: Vec<JobId>,
+    pub checks: Checks,
+    pub limit: Option<WorkerLimit>,
+}
+
 /// A master's answer.
 #[derive(Debug, Clone)]
 pub enum Response {
@@ -153,7 +178,11 @@ pub enum Response {
     Beat {
         kill: Vec<AttemptId>,
         ended: Vec<JobId>,
+        abandon: Vec<AttemptId>,
+        peers: Vec<WorkerEpoch>,
     },
+    /// The cluster needs nothing more from a worker that drains itself.
+    MayGo,
     Delivery(Delivery),
     Verdicts(Vec<(AttemptId, bool)>),
     Located {
@@ -178,7 +207,8 @@ pub enum Response {
 #[derive(Debug, Clone, Default)]
 pub struct Delivery {
     pub assignments: Vec<Assignment>,
-    pub specs: BTreeMap<JobId, JobSpec>,
+    /// The jobs of those, and how often each has been retried.
+    pub specs: BTreeMap<JobId, (JobSpec, u32)>,
     pub kill: Vec<AttemptId>,
     pub take_back: Vec<AttemptId>,
 }
@@ -230,6 +260,8 @@ pub enum LeaderTimer {
         order: CopyOrder,
         worker: WorkerEpoch,
     },
+    /// The copy of some segments may be complete.
+    HandedOver(Handover),
     /// Raft reports that this master is no longer leader, or that no majority answers.
     Closed,
 }

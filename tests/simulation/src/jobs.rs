@@ -11,6 +11,7 @@ use vivat_shared::attempt::{
     Counters, InputFile, InputOrigin, MapDigest, PartOutput, PlanChunk, SplitRange, counters,
 };
 use vivat_shared::cause::FailureCause;
+use vivat_shared::commands::COMMAND_PROGRAM;
 use vivat_shared::ids::{AttemptId, DatasetId, RoundId, TaskId, TaskKind};
 use vivat_shared::job::{
     HostIdentity, InputPattern, JobSpec, OutputLocation, Policy, StepInput, StepSpec, Visibility,
@@ -18,8 +19,10 @@ use vivat_shared::job::{
 use vivat_shared::notify::Notify;
 use vivat_shared::size_code::SizeCode;
 use vivat_shared::stage;
+use vivat_shared::task_settings::SECRETS;
 
 use crate::prng::Prng;
+use crate::recipe::{Fault, Feature, Recipe};
 use crate::stages;
 
 /// Number of splits in one chunk of a plan.
@@ -29,6 +32,13 @@ pub const SPLIT_BYTES: u64 = 10;
 /// results of its close attempts so large that they go into blocks.
 const ROUNDS: &str = "rounds";
 const STORED: &str = "stored";
+/// Parameters that say what a job uses outside the cluster: a table that it appends to, a web file
+/// that changes with each request, and an object store.
+pub const APPENDS: &str = "appends";
+pub const READS_FEED: &str = "feed";
+pub const USES_STORE: &str = "store";
+/// The name of the only secret.
+pub const SECRET: &str = "key";
 /// Number of blocks in each uploaded dataset. Each block is one split.
 pub const DATASET_BLOCKS: u64 = 4;
 
@@ -50,10 +60,12 @@ pub enum Nature {
     Varying,
     /// The plan appends stages.
     Staged,
+    /// Maps and reduces run commands that must not be repeated.
+    Command,
 }
 
 impl Nature {
-    const WORDS: [(Self, &'static str); 8] = [
+    const WORDS: [(Self, &'static str); 9] = [
         (Self::Honest, "honest"),
         (Self::Flaky, "flaky"),
         (Self::Broken, "broken"),
@@ -62,6 +74,7 @@ impl Nature {
         (Self::Mended, "mended"),
         (Self::Varying, "varying"),
         (Self::Staged, stage::PROGRAMS[0]),
+        (Self::Command, COMMAND_PROGRAM),
     ];
 
     fn word(self) -> &'static str {
@@ -121,6 +134,7 @@ impl Nature {
             | Self::Empty
             | Self::Mended
             | Self::Staged
+            | Self::Command
             | Self::Varying => sick.then(|| FailureCause::Storage {
                 detail: "the worker is sick".to_owned(),
             }),
@@ -185,6 +199,46 @@ pub fn draw(dice: &mut Prng, number: usize, level: Level) -> JobSpec {
         spec.timeout_ms = Some(dice.within(3_000..=30_000));
     }
     spec
+}
+
+/// Lets a job use some of the things that its run has.
+pub fn add_features(dice: &mut Prng, recipe: &Recipe, spec: &mut JobSpec) {
+    let is_plain = Nature::of(spec) == Nature::Honest && spec.steps.len() == 1;
+    if is_plain && recipe.has(Feature::Commands) && dice.chance(600) {
+        COMMAND_PROGRAM.clone_into(&mut spec.steps[0].program);
+        spec.speculation = false;
+        spec.attempts_max = 1;
+        return;
+    }
+
+    let writes_folder = matches!(spec.output, OutputLocation::Directory { .. });
+    let is_single = spec.steps.len() == 1 && Nature::of(spec) != Nature::Staged;
+    let may_append = recipe.has(Feature::Appends) && is_single && writes_folder;
+    for (name, value, is_possible) in [
+        (APPENDS, "", may_append),
+        (READS_FEED, "", recipe.has(Feature::Feeds) && is_single),
+        (USES_STORE, "", recipe.has_fault(Fault::ToggleStore)),
+        (SECRETS, SECRET, recipe.has_fault(Fault::LoseSecret)),
+    ] {
+        if is_possible && dice.chance(600) {
+            let parameters = &mut spec.steps[0].parameters;
+            parameters.insert(name.to_owned(), value.to_owned());
+        }
+    }
+}
+
+/// Returns true if a job has one of the parameters that say what it uses.
+pub fn has(spec: &JobSpec, parameter: &str) -> bool {
+    spec.steps[0].parameters.contains_key(parameter)
+}
+
+/// Returns the job of a schedule.
+#[must_use]
+pub fn scheduled(number: usize) -> JobSpec {
+    JobSpec {
+        overwrite: true,
+        ..spec(Nature::Honest, number, 1, 1)
+    }
 }
 
 /// Gives a job up to three steps, some of which repeat. All have the same tasks.

@@ -4,7 +4,8 @@
 //! views). The masters, workers, clients, log and network around it are models. Two
 //! runs of the same seed are identical to the byte, because all random numbers come
 //! from one generator and everything happens through an event from one queue. At first,
-//! faults are injected. Then all faults end, and every job must end too.
+//! faults are injected. Then they end, although some machines may stay broken for good, and
+//! every job must end too.
 //!
 //! The models imitate the soft state of `vivat_master::leader` and `vivat_worker`. So
 //! this simulation cannot find bugs in those crates; their own tests and the tests of
@@ -21,11 +22,15 @@ mod master;
 mod oracle;
 mod prng;
 mod raft;
+mod recipe;
+mod restore;
 mod stages;
+mod truth;
 mod upload;
 mod worker;
 mod world;
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub use evidence::{Evidence, Fact};
@@ -45,6 +50,7 @@ pub fn run(seed: u64, traced: bool) -> Run {
         Run {
             violation: Some(Violation::new("panic", message)),
             evidence: Evidence::default(),
+            commands: BTreeSet::new(),
             trace: String::new(),
             entries: 0,
             took_ms: 0,

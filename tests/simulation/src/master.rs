@@ -52,6 +52,22 @@ impl Default for Master {
     }
 }
 
+impl Master {
+    /// Creates a master whose disk has only the state of a backup.
+    pub fn from_backup(state: &State) -> Self {
+        Self {
+            state: state.clone(),
+            snapshot: Some(snapshot::encode(state)),
+            ..Self::default()
+        }
+    }
+}
+
+/// Returns what a correct wall clock shows at a time of the run.
+pub fn true_time_ms(now_ms: u64) -> u64 {
+    now_ms.saturating_add_signed(EPOCH_MS)
+}
+
 impl World {
     pub fn is_up(&self, at: MasterAt) -> bool {
         self.masters[at].condition == Condition::Up
@@ -70,9 +86,7 @@ impl World {
 
     /// Returns what a master's wall clock shows, in milliseconds since 1970.
     pub fn wall_clock_ms(&self, at: MasterAt) -> u64 {
-        let now_ms = i64::try_from(self.env.now_ms).unwrap_or(i64::MAX);
-        let shown = EPOCH_MS + now_ms + self.masters[at].clock_off_ms;
-        u64::try_from(shown).unwrap_or(0)
+        true_time_ms(self.env.now_ms).saturating_add_signed(self.masters[at].clock_off_ms)
     }
 
     /// Returns the cluster's age according to a master's monotonic clock, as a leader

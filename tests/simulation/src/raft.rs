@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use vivat_core::command::{Command, Proposal};
+use vivat_core::command::{Command, Proposal, SeatCommand};
 
 use crate::event::{Event, LeaderTimer, MasterAt};
 use crate::evidence::Fact;
@@ -53,6 +53,8 @@ pub struct Raft {
     inherited: Vec<Append>,
     /// Until this time, no majority answers the leader.
     pub silent_until_ms: u64,
+    /// Proposals of earlier terms are those of masters that a restore has replaced.
+    first_term: u64,
 }
 
 impl Raft {
@@ -135,6 +137,9 @@ impl World {
 
     /// Delivers a delayed proposal to the current leader.
     pub fn on_stray(&mut self, append: Append) {
+        if append.origin.term < self.raft.first_term {
+            return;
+        }
         if self.raft.leader.is_none() {
             self.stray(append);
             return;
@@ -181,6 +186,9 @@ impl World {
 
     /// Commits an entry. The oracle sees it first, then the replicas.
     fn decide(&mut self, append: Option<Append>) {
+        for command in append.iter().flat_map(|append| &append.proposal.commands) {
+            self.env.note_command(command);
+        }
         self.raft.log.push(Entry { append });
         let index = self.raft.log.len() as u64;
         if let Some(entry) = self.raft.log.last() {
@@ -217,6 +225,33 @@ impl World {
             self.env.dice.within(200..=900)
         };
         self.env.after(delay_ms, Event::Elect);
+    }
+
+    /// Cuts the log back to the oracle's state, which is that of a backup, and begins anew there.
+    pub fn begin_anew(&mut self) {
+        self.end_term();
+        self.raft.inherited.clear();
+        self.raft.first_term = self.raft.term + 1;
+        let state = self.oracle.state();
+        let entries = usize::try_from(state.applied_index()).unwrap_or(usize::MAX);
+        self.raft.log.truncate(entries);
+        let append = Append {
+            origin: Origin {
+                master: 0,
+                opening: 0,
+                ticket: 0,
+                term: state.term(),
+            },
+            proposal: Proposal {
+                proposed_at_ms: state.now_ms(),
+                term: state.term(),
+                age_ms: state.age_ms(),
+                commands: vec![SeatCommand::BeginAnew.into()],
+                callers: BTreeMap::new(),
+            },
+            sent_at_ms: self.env.now_ms,
+        };
+        self.decide(Some(append));
     }
 
     pub fn on_elect(&mut self) {

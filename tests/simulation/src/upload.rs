@@ -140,6 +140,21 @@ impl World {
         self.upload_timer(delay_ms, number, UploadTimer::Next);
     }
 
+    /// Repeats the uploads that a restore has forgotten.
+    pub fn restart_uploads(&mut self) {
+        for at in 0..self.uploads.len() {
+            let upload = &mut self.uploads[at];
+            upload.call = None;
+            let directory = self.oracle.state().directory();
+            let known = upload.dataset.and_then(|dataset| directory.get(dataset));
+            if known.is_none_or(|known| known.sealed.is_none()) {
+                upload.begin_anew();
+                upload.progress = Progress::Writing;
+            }
+            self.upload_timer(1, at, UploadTimer::Next);
+        }
+    }
+
     fn upload_timer(&mut self, delay_ms: u64, upload: usize, timer: UploadTimer) {
         self.env.after(delay_ms, Event::Upload { upload, timer });
     }
@@ -199,6 +214,7 @@ impl World {
             }
             Response::Unknown => pause_ms = 100,
             Response::Stale
+            | Response::MayGo
             | Response::Registered(_)
             | Response::Beat { .. }
             | Response::Delivery(_)
@@ -270,7 +286,7 @@ impl World {
         let mut workers = Vec::new();
         for hop in hops {
             let breaks = self.faulty && self.env.dice.chance(100);
-            let machine = self.machine_of(*hop).filter(|on| self.answers(*on));
+            let machine = self.machine_of(*hop).filter(|on| self.stores(*on));
             match machine.filter(|_| !breaks) {
                 Some(machine) => {
                     self.machines[machine].blocks.insert(summary.id, summary);

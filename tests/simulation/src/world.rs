@@ -1,6 +1,8 @@
 //! Runs one simulation of masters, workers and clients, from its first event to its
 //! last.
 
+use std::collections::BTreeSet;
+
 use vivat_core::Level;
 use vivat_core::limits::RETURN_WAIT_MS;
 use vivat_shared::ids::WorkerId;
@@ -13,8 +15,10 @@ use crate::jobs;
 use crate::master::Master;
 use crate::oracle::{Disks, Oracle, Violation};
 use crate::raft::Raft;
+use crate::recipe::Recipe;
+use crate::truth::{self, Waits};
 use crate::upload::Upload;
-use crate::worker::Machine;
+use crate::worker::{Machine, Outside};
 
 /// Number of masters.
 const MASTERS: usize = 3;
@@ -23,8 +27,8 @@ const FAULTS_MS: std::ops::RangeInclusive<u64> = 20_000..=40_000;
 /// After the faults, every job must end within this time. It is several times as long
 /// as a lease, the probes of silent workers and a few repeated tasks take. It also
 /// covers the longest time that a job may wait for blocks on a machine that comes back
-/// without them.
-const HEALING_MS: u64 = 90_000 + RETURN_WAIT_MS;
+/// without them, for a store, and for the trial of a worker that has had relapses.
+const HEALING_MS: u64 = 220_000 + RETURN_WAIT_MS;
 /// How long after the last job's end workers may still hold attempts.
 const SETTLING_MS: u64 = 8_000;
 /// Time between two comparisons of the disks with the directory.
@@ -39,6 +43,8 @@ pub struct Run {
     pub violation: Option<Violation>,
     /// Counts of what happened.
     pub evidence: Evidence,
+    /// The names of the commands that its log has had.
+    pub commands: BTreeSet<String>,
     /// Everything that happened, one line each, if the run was traced.
     pub trace: String,
     /// Entries in the log.
@@ -60,8 +66,11 @@ pub struct World {
     pub oracle: Oracle,
     /// The level that all masters of this run can read.
     pub level: Level,
-    /// True if an admin limits the slots of all jobs together.
-    pub has_slot_limit: bool,
+    pub recipe: Recipe,
+    pub outside: Outside,
+    /// The oracle at the time of a backup. It has the state.
+    pub backup: Option<Oracle>,
+    pub waits: Waits,
     /// True while faults are injected.
     pub faulty: bool,
     pub healed_at_ms: u64,
@@ -78,8 +87,17 @@ pub struct World {
 
 impl World {
     fn new(seed: u64, traced: bool) -> Self {
+        let mut env = Environment::new(seed, traced);
+        // Clusters stay at older levels during an upgrade.
+        let level = match seed % 8 {
+            0 => Level(0),
+            1 => Level(1),
+            _ => Level::NEWEST,
+        };
+        let recipe = Recipe::draw(&mut env.dice, level);
+        env.say(|| format!("{recipe:?}"));
         let mut world = Self {
-            env: Environment::new(seed, traced),
+            env,
             raft: Raft::default(),
             masters: (0..MASTERS).map(|_| Master::default()).collect(),
             machines: Vec::new(),
@@ -87,13 +105,11 @@ impl World {
             uploads: Vec::new(),
             operator: Operator::default(),
             oracle: Oracle::default(),
-            // Clusters stay at older levels during an upgrade.
-            level: match seed % 8 {
-                0 => Level(0),
-                1 => Level(1),
-                _ => Level::NEWEST,
-            },
-            has_slot_limit: seed % 8 == 2,
+            level,
+            recipe,
+            outside: Outside::default(),
+            backup: None,
+            waits: Waits::default(),
             faulty: true,
             healed_at_ms: 0,
             openings: 0,
@@ -103,16 +119,13 @@ impl World {
             ended_at_ms: None,
             looks_at_ms: 0,
         };
-        let machines = world.env.dice.within(2..=4);
-        for _ in 0..machines {
-            let slots = u32::try_from(world.env.dice.within(1..=2)).unwrap_or(1);
-            let at = world.machines.len();
-            world.machines.push(Machine::new(at, slots));
-            world.start_machine(at);
+        for _ in 0..world.env.dice.within(2..=4) {
+            world.add_machine();
         }
         let faults_ms = world.env.dice.within(FAULTS_MS);
         for number in 0..world.env.dice.index(6) + 3 {
-            let spec = jobs::draw(&mut world.env.dice, number, world.level);
+            let mut spec = jobs::draw(&mut world.env.dice, number, world.level);
+            jobs::add_features(&mut world.env.dice, &world.recipe, &mut spec);
             let delay_ms = world.env.dice.below(faults_ms * 9 / 10);
             world.add_submission(spec, delay_ms);
         }
@@ -130,6 +143,14 @@ impl World {
         world.env.after(1_000, Event::Fault);
         world.env.after(faults_ms, Event::Heal);
         world
+    }
+
+    /// Starts a worker on a new machine.
+    pub fn add_machine(&mut self) {
+        let slots = u32::try_from(self.env.dice.within(1..=2)).unwrap_or(1);
+        let at = self.machines.len();
+        self.machines.push(Machine::new(at, slots));
+        self.start_machine(at);
     }
 
     /// Runs a seed to its end, or to the first violation.
@@ -156,6 +177,7 @@ impl World {
         Run {
             violation,
             evidence: world.env.evidence.clone(),
+            commands: world.env.command_names(),
             entries: world.raft.log.len() as u64,
             took_ms: world.env.now_ms,
             trace: world.env.into_trace(),
@@ -243,9 +265,13 @@ impl World {
         }
     }
 
+    /// Returns the blocks on the machines that store and serve them.
     fn disks(&self) -> Disks {
-        let disk = |machine: &Machine| (machine.worker, machine.blocks.clone());
-        self.machines.iter().map(disk).collect()
+        let machines = self.machines.iter();
+        machines
+            .filter(|machine| machine.faults.can_share_data())
+            .map(|machine| (machine.worker, machine.blocks.clone()))
+            .collect()
     }
 
     pub fn worker_on(&self, machine: usize) -> Option<WorkerId> {
@@ -277,6 +303,10 @@ impl World {
                 self.drain(worker, false);
             }
         }
+        if self.oracle.all_ended() && !truth::has_sound_machine(self) {
+            // No job asks for a worker, but uploads and the last job need one.
+            self.add_machine();
+        }
         let settled = self.submissions.iter().all(Submission::is_settled)
             && self.uploads.iter().all(Upload::is_settled)
             && self.operator.is_settled()
@@ -285,6 +315,9 @@ impl World {
             return false;
         }
         if self.last_at_ms.is_none() {
+            if !truth::are_sound_machines_back(self) {
+                return false;
+            }
             self.last_at_ms = Some(self.env.now_ms);
             self.submit_last();
             return false;

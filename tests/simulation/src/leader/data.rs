@@ -1,17 +1,19 @@
 //! The leader's work on datasets, modelled after `vivat_master::leader::data`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_core::State;
 use vivat_core::command::{Command, DataCommand};
 use vivat_core::placement::{self, CopyBounds, CopyOrder, DiskView, PlacementRequest, Report};
 use vivat_shared::dataset::BlockSummary;
-use vivat_shared::ids::{BlockId, DatasetId, WorkerEpoch};
+use vivat_shared::ids::{BlockId, DatasetId, WorkerEpoch, WorkerId};
+use vivat_shared::view::WorkerLimit;
 
-use super::{Purpose, Question};
+use super::{Leader, Purpose, Question};
 use crate::event::{LeaderTimer, MasterAt, OpenCall, Request, Response};
 use crate::evidence::Fact;
 use crate::jobs::SPLIT_BYTES;
+use crate::truth::{self, Transfer};
 use crate::world::World;
 
 /// A dataset is abandoned if nobody writes to it for this long.
@@ -21,7 +23,9 @@ const BOUNDS: CopyBounds = CopyBounds {
     weight_from_one_max: 4,
     weight_to_one_max: 2,
 };
-/// Free space on every disk.
+/// The leader waits this long for a copy from or to a disk that hangs.
+const COPY_DEADLINE_MS: u64 = 60_000;
+/// Free space on every disk that is not full.
 const DISK_FREE: u64 = 1_000_000;
 
 /// The leader's notes about datasets, which are not replicated.
@@ -30,6 +34,11 @@ pub(super) struct DatasetTracker {
     touched: BTreeMap<DatasetId, u64>,
     pub(super) copying: BTreeMap<BlockId, CopyOrder>,
     turn: u64,
+    /// The draining workers whose segments are being copied.
+    pub(super) handing_over: BTreeSet<WorkerId>,
+    pub(super) handover_turn: usize,
+    /// How often each transfer has failed, although another would have worked.
+    pub(super) needless_failures: BTreeMap<Transfer, u32>,
 }
 
 impl World {
@@ -52,7 +61,7 @@ impl World {
             near_host: None,
             turn: leader.data.turn,
         };
-        let hops = placement::place(&master.state, &view(&master.state), &request);
+        let hops = placement::place(&master.state, &view(&master.state, leader), &request);
         self.answer(call, Response::Place(hops.concat()));
     }
 
@@ -79,8 +88,9 @@ impl World {
                 idle.push(DataCommand::AbandonDataset { dataset, term }.into());
             }
         }
+        let view = view(&master.state, leader);
         let copying = &mut leader.data.copying;
-        let orders = placement::replication(&master.state, &view(&master.state), copying, BOUNDS);
+        let orders = placement::replication(&master.state, &view, copying, BOUNDS);
         for order in &orders {
             copying.insert(order.block.id, *order);
         }
@@ -89,7 +99,9 @@ impl World {
             .map(|order| master.state.current_epoch(order.to))
             .collect();
         for (order, epoch) in orders.into_iter().zip(epochs) {
-            let delay_ms = self.env.dice.within(10..=400);
+            let transfer = Transfer::from(order);
+            truth::check_transfer(self, at, transfer);
+            let delay_ms = self.transfer_ms(transfer, COPY_DEADLINE_MS);
             if let Some(epoch) = epoch {
                 let worker = WorkerEpoch {
                     worker: order.to,
@@ -105,19 +117,51 @@ impl World {
         }
     }
 
-    /// Completes a copy, if both workers still answer.
+    /// Draws how long a transfer takes until it succeeds or fails.
+    pub(super) fn transfer_ms(&mut self, transfer: Transfer, deadline_ms: u64) -> u64 {
+        let mut ends = [transfer.from, transfer.to].into_iter();
+        let hangs = |end| {
+            self.machine_of(end)
+                .is_some_and(|on| self.machines[on].faults.disk_hangs())
+        };
+        if ends.any(hangs) {
+            deadline_ms
+        } else if truth::transfer_ends(self, transfer).is_some() {
+            self.env.dice.within(10..=400)
+        } else {
+            // The leader pauses after a failure.
+            1_000
+        }
+    }
+
+    /// Records that a transfer has failed.
+    pub(super) fn transfer_failed(&mut self, at: MasterAt, transfer: Transfer) {
+        let is_needless = truth::has_better_transfer(self, at, transfer);
+        let Some(leader) = self.masters[at].leader.as_mut() else {
+            return;
+        };
+        let failures = leader.data.needless_failures.entry(transfer).or_default();
+        *failures = if is_needless { *failures + 1 } else { 0 };
+        let failures = *failures;
+        truth::check_repeats(self, transfer, failures);
+    }
+
+    /// Completes a copy, if it has worked.
     pub(super) fn copied(&mut self, at: MasterAt, order: CopyOrder, worker: WorkerEpoch) {
         let id = order.block.id;
-        let from = self.machine_of(order.from).filter(|on| self.answers(*on));
-        let to = self.machine_of(order.to).filter(|on| self.answers(*on));
-        let found = from.and_then(|from| self.machines[from].blocks.get(&id).copied());
-        if let (Some(to), Some(found)) = (to, found) {
+        if let Some((from, to)) = truth::transfer_ends(self, order.into())
+            && let Some(found) = self.machines[from].blocks.get(&id).copied()
+        {
             self.env.note(Fact::BlockCopied);
             self.machines[to].blocks.insert(id, found);
             let blocks = vec![found];
             let add = DataCommand::AddReplicas { worker, blocks };
             self.submit(at, Purpose::Copy(id), vec![add.into()]);
-        } else if let Some(leader) = self.masters[at].leader.as_mut() {
+            return;
+        }
+        self.env.note(Fact::CopyFailed);
+        self.transfer_failed(at, order.into());
+        if let Some(leader) = self.masters[at].leader.as_mut() {
             leader.data.copying.remove(&id);
         }
     }
@@ -184,8 +228,7 @@ impl World {
         remove: Vec<BlockId>,
     ) -> Response {
         let state = &self.masters[at].state;
-        let behind = state.applied_index() < self.raft.log.len() as u64;
-        if !remove.is_empty() && (behind || !self.is_confirmed(at)) {
+        if !remove.is_empty() && !self.has_decided(at) {
             return Response::NotLeader { hint: None };
         }
         let may_go = |block: &BlockId| {
@@ -197,11 +240,13 @@ impl World {
     }
 }
 
-fn view(state: &State) -> DiskView {
+fn view(state: &State, leader: &Leader) -> DiskView {
+    let full = leader.sessions.held_by(WorkerLimit::FullDisk);
+    let free = |id| if full.contains(&id) { 0 } else { DISK_FREE };
     DiskView {
         free: state
             .workers()
-            .map(|worker| (worker.id, DISK_FREE))
+            .map(|worker| (worker.id, free(worker.id)))
             .collect(),
     }
 }

@@ -5,8 +5,11 @@
 //! state and fresh leases. It closes in one step. Only the transport of messages and
 //! the clock differ from the original.
 
+pub mod admin;
 mod ahead;
 mod data;
+mod health;
+mod leaving;
 mod reuse;
 mod serve;
 mod sessions;
@@ -16,6 +19,7 @@ mod work;
 use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_core::command::{Command, Grant};
+use vivat_core::health::Watch;
 use vivat_shared::ids::{AttemptId, BlockId, WorkerEpoch};
 
 use crate::event::{Event, LeaderTimer, MasterAt, Message, OpenCall, Response};
@@ -26,6 +30,8 @@ use sessions::Sessions;
 
 /// How long a worker's lease lasts after its last message.
 pub const LEASE_MS: u64 = 10_000;
+/// Divides all times of health, so that workers are marked and return within a run.
+pub const HEALTH_SPEED: u64 = 10;
 /// Maximum time that a pull waits.
 const PULL_WAIT_MS: u64 = 10_000;
 /// Time between two checks of leases, scheduler and duties.
@@ -54,6 +60,7 @@ enum Purpose {
     Expire(WorkerEpoch),
     Judge(AttemptId, WorkerEpoch),
     Housekeeping,
+    Health,
     /// Nothing follows its reply. If it is lost, the next tick proposes it again.
     Unawaited,
     Copy(BlockId),
@@ -100,6 +107,10 @@ pub struct Leader {
     probing: BTreeSet<(AttemptId, WorkerEpoch)>,
     duties_in_flight: bool,
     data: data::DatasetTracker,
+    watch: Watch,
+    is_judging: bool,
+    /// The orders for the next heartbeats.
+    abandon: BTreeMap<WorkerEpoch, Vec<AttemptId>>,
 }
 
 impl World {
@@ -129,11 +140,33 @@ impl World {
             probing: BTreeSet::new(),
             duties_in_flight: false,
             data: data::DatasetTracker::default(),
+            watch: Watch::new(HEALTH_SPEED),
+            is_judging: false,
+            abandon: BTreeMap::new(),
         };
         self.close(at);
         self.masters[at].leader = Some(leader);
         let barrier = self.barrier(at, term);
         self.submit(at, Purpose::Barrier, barrier);
+    }
+
+    /// Returns true if a master believes that it leads, and serves requests.
+    fn is_open(&self, at: MasterAt) -> bool {
+        let leader = self.masters[at].leader.as_ref();
+        leader.is_some_and(|leader| leader.open_since_ms.is_some())
+    }
+
+    /// Returns true if a master may answer a linearizable read (S10): it is the confirmed leader,
+    /// and has applied the whole log.
+    fn has_decided(&self, at: MasterAt) -> bool {
+        let is_behind = self.masters[at].state.applied_index() < self.raft.log.len() as u64;
+        self.is_confirmed(at) && !is_behind
+    }
+
+    /// Returns the cluster's age as a leader sees it.
+    fn leader_age_ms(&mut self, at: MasterAt) -> u64 {
+        let leader = self.masters[at].leader.as_ref();
+        self.age_ms(at, leader.map_or(0, |leader| leader.term))
     }
 
     /// Drops the leader's soft state, and tells waiting callers that this master is not
@@ -229,6 +262,7 @@ impl World {
                 healthy,
             } => self.probed(at, map, holder, healthy),
             LeaderTimer::Copied { order, worker } => self.copied(at, order, worker),
+            LeaderTimer::HandedOver(order) => self.handed_over(at, order),
             LeaderTimer::Closed => self.close(at),
         }
     }

@@ -1,40 +1,64 @@
 //! The leader's work on finished tasks: it moves the segments of draining workers, and drops the
 //! tasks that ended jobs keep.
 
-use std::collections::BTreeSet;
-
 use vivat_core::command::Command;
-use vivat_core::{duties, placement};
+use vivat_core::duties;
+use vivat_core::placement::{self, Handover};
 
 use super::Purpose;
-use crate::event::MasterAt;
+use crate::event::{LeaderTimer, MasterAt};
 use crate::evidence::Fact;
+use crate::truth::{self, Transfer};
 use crate::world::World;
 
 /// How often a tick drops the tasks of a job, per thousand.
 const DROPS: u64 = 20;
+/// The leader waits this long for a handover from or to a disk that hangs.
+const HANDOVER_DEADLINE_MS: u64 = 10_000;
 
 impl World {
-    /// Copies segments between workers that answer, and proposes to move them.
+    /// Orders copies of the segments of draining workers.
     pub(super) fn hand_over(&mut self, at: MasterAt) {
-        let turn = usize::try_from(self.env.now_ms / 7).unwrap_or(0);
-        for order in placement::handovers(&self.masters[at].state, &BTreeSet::new(), turn) {
-            let (from, to, mut maps) = (order.from, order.to, order.maps);
-            let ends = [from, to].map(|end| self.machine_of(end.worker));
-            let [Some(source), Some(target)] = ends.map(|on| on.filter(|on| self.answers(*on)))
-            else {
-                continue;
-            };
-            maps.retain(|map| {
-                let found = self.machines[source].disk.get(map).cloned();
-                let disk = &mut self.machines[target].disk;
-                found.map(|segments| disk.insert(*map, segments)).is_some()
-            });
-            if !maps.is_empty() {
-                self.env.note(Fact::SegmentsHandedOver);
-                let moved = Command::MoveSegments { from, to, maps };
-                self.submit(at, Purpose::Unawaited, vec![moved]);
-            }
+        let master = &mut self.masters[at];
+        let Some(leader) = master.leader.as_mut() else {
+            return;
+        };
+        let opening = leader.opening;
+        let data = &mut leader.data;
+        let orders = placement::handovers(&master.state, &data.handing_over, data.handover_turn);
+        data.handover_turn += usize::from(!orders.is_empty());
+        data.handing_over
+            .extend(orders.iter().map(|order| order.from.worker));
+        for order in orders {
+            let transfer = Transfer::from(&order);
+            truth::check_transfer(self, at, transfer);
+            let delay_ms = self.transfer_ms(transfer, HANDOVER_DEADLINE_MS);
+            self.leader_timer(delay_ms, at, opening, LeaderTimer::HandedOver(order));
+        }
+    }
+
+    /// Completes a handover, if it has worked, and proposes to move its segments.
+    pub(super) fn handed_over(&mut self, at: MasterAt, order: Handover) {
+        if let Some(leader) = self.masters[at].leader.as_mut() {
+            leader.data.handing_over.remove(&order.from.worker);
+        }
+        let transfer = Transfer::from(&order);
+        let Some((source, target)) = truth::transfer_ends(self, transfer) else {
+            self.env.note(Fact::HandoverFailed);
+            return self.transfer_failed(at, transfer);
+        };
+        let Handover {
+            from, to, mut maps, ..
+        } = order;
+        maps.retain(|map| {
+            let found = self.machines[source].disk.get(map).cloned();
+            let disk = &mut self.machines[target].disk;
+            found.map(|segments| disk.insert(*map, segments)).is_some()
+        });
+        if !maps.is_empty() {
+            self.env.note(Fact::SegmentsHandedOver);
+            let moved = Command::MoveSegments { from, to, maps };
+            self.submit(at, Purpose::Unawaited, vec![moved]);
         }
     }
 

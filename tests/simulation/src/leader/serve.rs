@@ -1,26 +1,26 @@
 //! How a leader answers workers and clients.
 
-use std::collections::BTreeSet;
-
 use vivat_core::command::{Command, DataCommand, Rejection};
+use vivat_core::health::peers;
+use vivat_core::state::Worker;
 use vivat_core::{State, view};
 use vivat_shared::attempt::Work;
+use vivat_shared::details::Details;
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
+use vivat_shared::job::JobSpec;
+use vivat_shared::submission::Submission;
 use vivat_shared::view::WaitReason;
 
 use super::sessions::Waiter;
-use super::{PULL_WAIT_MS, Purpose, Question};
-use crate::event::{Delivery, LeaderTimer, MasterAt, OpenCall, Request, Response};
+use super::{PULL_WAIT_MS, Purpose, Question, leaving};
+use crate::event::{Delivery, Heartbeat, LeaderTimer, MasterAt, OpenCall, Request, Response};
 use crate::evidence::Fact;
+use crate::truth;
 use crate::world::World;
 
 impl World {
     pub fn on_request(&mut self, at: MasterAt, call: OpenCall, body: Request) {
-        let open = self.masters[at]
-            .leader
-            .as_ref()
-            .is_some_and(|leader| leader.open_since_ms.is_some());
-        if !open {
+        if !self.is_open(at) {
             let hint = self.raft.leader.filter(|leader| *leader != at);
             self.answer(call, Response::NotLeader { hint });
             return;
@@ -32,15 +32,18 @@ impl World {
             return;
         }
         match body {
-            Request::Heartbeat {
-                worker,
-                held,
-                running,
-                jobs,
-            } => {
-                let body = self.heartbeat(at, worker, &held, running, &jobs);
+            Request::Heartbeat(heartbeat) => {
+                let body = self.heartbeat(at, *heartbeat);
                 self.answer(call, body);
             }
+            Request::Leave {
+                request,
+                deadline_ms,
+            } => leaving::leave(self, at, call, request, deadline_ms),
+            Request::DrainSelf {
+                worker,
+                deadline_ms,
+            } => leaving::drain_self(self, at, call, worker, deadline_ms),
             Request::Pull {
                 worker,
                 held,
@@ -58,6 +61,9 @@ impl World {
             }
             Request::Locate { worker, reducer } => {
                 let body = locate(&self.masters[at].state, worker, reducer);
+                if let Response::Located { locations, .. } = &body {
+                    truth::check_locations(self, at, reducer.job(), locations);
+                }
                 self.answer(call, body);
             }
             Request::Status { job } => self.status(at, call, job),
@@ -80,7 +86,7 @@ impl World {
             | Request::Submit { .. }
             | Request::Cancel { .. }
             | Request::Retry { .. }
-            | Request::Leave(_)
+            | Request::Announce { .. }
             | Request::Drain { .. } => self.ask_log(at, call, body),
         }
     }
@@ -111,35 +117,49 @@ impl World {
         }
         if heard {
             self.oracle.heard(at, worker, now_ms);
+            if let Some(machine) = self.machine_of(worker.worker) {
+                self.machines[machine].heard_ms = now_ms;
+            }
         }
         heard
     }
 
-    fn heartbeat(
-        &mut self,
-        at: MasterAt,
-        worker: WorkerEpoch,
-        held: &[AttemptId],
-        running: BTreeSet<AttemptId>,
-        jobs: &[vivat_shared::ids::JobId],
-    ) -> Response {
-        let term = self.masters[at].leader.as_ref().map_or(0, |it| it.term);
-        let age_ms = self.age_ms(at, term);
+    fn heartbeat(&mut self, at: MasterAt, heartbeat: Heartbeat) -> Response {
+        let Heartbeat {
+            worker,
+            held,
+            running,
+            jobs,
+            checks,
+            limit,
+        } = heartbeat;
+        let age_ms = self.leader_age_ms(at);
+        let mut abandon = Vec::new();
         if let Some(leader) = self.masters[at].leader.as_mut() {
             leader.sessions.note_running(worker, running, age_ms);
-            leader.sessions.note_held(worker, held);
+            leader.sessions.note_held(worker, &held);
+            leader.watch.note_heartbeat(worker, checks, age_ms);
+            abandon.extend(leader.abandon.remove(&worker).into_iter().flatten());
+        }
+        if let Some(session) = self.session_mut(at, worker) {
+            session.limit = limit;
         }
         let state = &self.masters[at].state;
-        let kill = vivat_core::reconcile(state, worker, held).unknown;
+        let kill = vivat_core::reconcile(state, worker, &held).unknown;
         let ended = jobs
             .iter()
             .copied()
             .filter(|job| vivat_core::job_files(state, *job) == vivat_core::JobFiles::Unneeded)
             .collect();
-        if !kill.is_empty() && !self.is_confirmed(at) {
+        if (!kill.is_empty() || !abandon.is_empty()) && !self.is_confirmed(at) {
             return Response::NotLeader { hint: None };
         }
-        Response::Beat { kill, ended }
+        Response::Beat {
+            kill,
+            ended,
+            abandon,
+            peers: peers(state, worker.worker).map(Worker::current).collect(),
+        }
     }
 
     pub(super) fn is_confirmed(&self, at: MasterAt) -> bool {
@@ -184,6 +204,7 @@ impl World {
         delivery.kill.extend(orders.0);
         delivery.take_back.extend(orders.1);
         if !delivery.is_empty() {
+            truth::note_witnesses(self, at, worker.worker, &delivery);
             self.answer(waiter.call, Response::Delivery(delivery));
             return;
         }
@@ -226,22 +247,20 @@ impl World {
             return;
         }
         if let Some(waiter) = session.waiter.take() {
+            truth::note_witnesses(self, at, worker.worker, &delivery);
             self.answer(waiter.call, Response::Delivery(delivery));
         }
     }
 
-    /// Answers a linearizable read (S10): only a confirmed leader that has applied the
-    /// whole log may answer.
     fn status(&mut self, at: MasterAt, call: OpenCall, job: vivat_shared::ids::JobId) {
-        let behind = self.masters[at].state.applied_index() < self.raft.log.len() as u64;
-        if !self.is_confirmed(at) || behind {
+        if !self.has_decided(at) {
             self.answer(call, Response::NotLeader { hint: None });
             return;
         }
         let Some(leader) = &self.masters[at].leader else {
             return;
         };
-        let liveness = leader.sessions.liveness();
+        let liveness = leader.liveness();
         let state = &self.masters[at].state;
         if view::wait_reason(state, job, &liveness) == Some(WaitReason::NoWorkers) {
             self.env.note(Fact::JobWaitedForWorkers);
@@ -253,6 +272,7 @@ impl World {
             }
             None => Response::Refused(Rejection::UnknownJob(job)),
         };
+        truth::check_reason(self, at, job, &liveness);
         self.answer(call, body);
     }
 
@@ -273,12 +293,12 @@ fn to_propose(body: Request) -> (Question, Vec<Command>) {
             return (Question::Register, vec![register]);
         }
         Request::Report { worker, reports } => {
-            let attempts = reports.iter().map(|(attempt, _)| *attempt).collect();
-            let finish = |(attempt, outcome)| Command::FinishAttempt {
+            let attempts = reports.iter().map(|(attempt, ..)| *attempt).collect();
+            let finish = |(attempt, outcome, run)| Command::FinishAttempt {
                 attempt,
                 worker,
                 outcome,
-                run: Default::default(),
+                run,
             };
             let commands = reports.into_iter().map(finish).collect();
             return (Question::Report { worker, attempts }, commands);
@@ -298,10 +318,22 @@ fn to_propose(body: Request) -> (Question, Vec<Command>) {
         Request::FetchFailure { worker, failure } => {
             Command::ReportFetchFailure { worker, failure }
         }
-        Request::Submit { key, spec } => Command::SubmitJob { key, spec: *spec },
+        Request::Submit {
+            key,
+            spec,
+            has_request,
+        } => return (Question::Plain, submission(key, *spec, has_request)),
+        Request::Announce {
+            worker,
+            sequence,
+            secrets,
+        } => Command::AnnounceSecrets {
+            worker,
+            sequence,
+            secrets,
+        },
         Request::Cancel { job } => Command::CancelJob { job },
         Request::Retry { key, job } => Command::RetryJob { key, job },
-        Request::Leave(request) => Command::LeaveCluster(request),
         Request::Drain { worker, draining } => Command::DrainWorker {
             worker,
             draining,
@@ -329,7 +361,9 @@ fn to_propose(body: Request) -> (Question, Vec<Command>) {
             };
             remove.into()
         }
-        Request::Heartbeat { .. }
+        Request::Heartbeat(_)
+        | Request::Leave { .. }
+        | Request::DrainSelf { .. }
         | Request::PlaceBlock { .. }
         | Request::ReportBlocks { .. }
         | Request::Pull { .. }
@@ -339,18 +373,33 @@ fn to_propose(body: Request) -> (Question, Vec<Command>) {
     (Question::Plain, vec![command])
 }
 
+fn submission(key: String, spec: JobSpec, has_request: bool) -> Vec<Command> {
+    if !has_request {
+        return vec![Command::SubmitJob { key, spec }];
+    }
+    let describe = Command::DescribeJob {
+        key: key.clone(),
+        submission: Submission::default(),
+        details: Details::default(),
+    };
+    let request = key.clone().into_bytes();
+    vec![Command::SubmitRequest { key, request, spec }, describe]
+}
+
 /// Returns the worker whose lease the request renews.
 fn sender(body: &Request) -> Option<WorkerEpoch> {
     match body {
         Request::Restore { worker, .. }
-        | Request::Heartbeat { worker, .. }
+        | Request::Announce { worker, .. }
+        | Request::DrainSelf { worker, .. }
         | Request::Pull { worker, .. }
         | Request::Report { worker, .. }
         | Request::AppendPlan { worker, .. }
         | Request::Locate { worker, .. }
         | Request::ReportBlocks { worker, .. }
         | Request::FetchFailure { worker, .. } => Some(*worker),
-        Request::Leave(request) => Some(request.worker),
+        Request::Heartbeat(heartbeat) => Some(heartbeat.worker),
+        Request::Leave { request, .. } => Some(request.worker),
         Request::Register { .. }
         | Request::OpenDataset { .. }
         | Request::PlaceBlock { .. }
@@ -370,8 +419,11 @@ fn delivery(state: &State, missing: Vec<AttemptId>) -> Delivery {
     let mut delivery = Delivery::default();
     for attempt in missing {
         let spec = vivat_core::job_spec(state, attempt.job());
+        let retries = state.job(attempt.job()).map_or(0, |job| job.retries);
         if let (Some(assignment), Some(spec)) = (vivat_core::assignment(state, attempt), spec) {
-            delivery.specs.insert(attempt.job(), spec.clone());
+            delivery
+                .specs
+                .insert(attempt.job(), (spec.clone(), retries));
             delivery.assignments.push(assignment);
         }
     }

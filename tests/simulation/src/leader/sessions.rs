@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use vivat_core::command::Grant;
 use vivat_core::{AttemptLiveness, LivenessView, WorkerLiveness};
 use vivat_shared::ids::{AttemptId, Epoch, WorkerEpoch, WorkerId};
+use vivat_shared::view::WorkerLimit;
 
 use super::{LEASE_MS, TAKE_BACK_PAUSE_MS};
 use crate::event::OpenCall;
@@ -24,6 +25,9 @@ pub(super) struct Waiter {
 pub(super) struct Session {
     pub epoch: Epoch,
     pub believed_until_ms: u64,
+    heard_ms: Option<u64>,
+    free_since_ms: Option<u64>,
+    pub limit: Option<WorkerLimit>,
     pub expiring: bool,
     pub held: BTreeSet<AttemptId>,
     /// Attempts that occupy a slot.
@@ -76,6 +80,9 @@ impl Sessions {
         let session = Session {
             epoch: worker.epoch,
             believed_until_ms: now_ms + LEASE_MS,
+            heard_ms: None,
+            free_since_ms: None,
+            limit: None,
             expiring: false,
             held: BTreeSet::new(),
             running: BTreeMap::new(),
@@ -112,7 +119,38 @@ impl Sessions {
             return false;
         };
         session.believed_until_ms = session.believed_until_ms.max(now_ms + LEASE_MS);
+        session.heard_ms = Some(now_ms);
         true
+    }
+
+    pub fn note_leaving(
+        &mut self,
+        worker: WorkerEpoch,
+        is_free: bool,
+        now_ms: u64,
+    ) -> BTreeSet<WorkerId> {
+        let Some(leaving) = self.get_mut(worker) else {
+            return BTreeSet::new();
+        };
+        if !is_free {
+            leaving.free_since_ms = None;
+            return BTreeSet::new();
+        }
+        let since_ms = *leaving.free_since_ms.get_or_insert(now_ms);
+        let sessions = self.by_worker.iter();
+        sessions
+            .filter(|(_, session)| session.heard_ms > Some(since_ms))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// Returns the workers that this limit holds back.
+    pub fn held_by(&self, limit: WorkerLimit) -> BTreeSet<WorkerId> {
+        let sessions = self.by_worker.iter();
+        sessions
+            .filter(|(_, session)| session.limit == Some(limit))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     pub fn note_held(&mut self, worker: WorkerEpoch, held: &[AttemptId]) {

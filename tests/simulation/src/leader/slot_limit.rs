@@ -8,6 +8,7 @@ use vivat_shared::view::WaitReason;
 use super::Purpose;
 use crate::event::MasterAt;
 use crate::evidence::Fact;
+use crate::recipe::Feature;
 use crate::world::World;
 
 /// How often a tick changes the limit, per thousand.
@@ -17,7 +18,7 @@ const HEALED_SLOTS: u64 = 2;
 
 /// Sometimes proposes another limit.
 pub(super) fn change(world: &mut World, at: MasterAt) {
-    if !world.has_slot_limit {
+    if !world.recipe.has(Feature::SlotLimit) {
         return;
     }
     let master = &world.masters[at];

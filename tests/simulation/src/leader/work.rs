@@ -7,10 +7,13 @@ use vivat_core::command::{Applied, Command, Event, Grant, LeaderRecord, Rejectio
 use vivat_core::{State, duties, has_the_outcome};
 use vivat_shared::ids::{AttemptId, ClusterId, NodeId, Seat, WorkerEpoch, WorkerId};
 
-use super::{BACKUP_PERIOD_MS, GRANTS_MAX, LATE_MIN_MS, Purpose, Question, TICK_MS};
+use super::{
+    BACKUP_PERIOD_MS, GRANTS_MAX, LATE_MIN_MS, Purpose, Question, TICK_MS, admin, health, leaving,
+};
 use crate::event::{LeaderTimer, MasterAt, OpenCall, Response};
 use crate::evidence::Fact;
 use crate::raft::Origin;
+use crate::truth;
 use crate::world::World;
 
 impl World {
@@ -108,6 +111,11 @@ impl World {
                     leader.duties_in_flight = false;
                 }
             }
+            Purpose::Health => {
+                if let Some(leader) = self.masters[at].leader.as_mut() {
+                    leader.is_judging = false;
+                }
+            }
             Purpose::Unawaited => {}
             Purpose::Copy(block) => {
                 if let Some(leader) = self.masters[at].leader.as_mut() {
@@ -125,10 +133,10 @@ impl World {
         at: MasterAt,
         call: OpenCall,
         to_what: Question,
-        mut replies: Vec<Reply>,
+        replies: Vec<Reply>,
     ) {
         let body = match to_what {
-            Question::Register | Question::Plain => match replies.pop() {
+            Question::Register | Question::Plain => match replies.into_iter().next() {
                 Some(Reply::Registered(worker)) => {
                     self.begin_session(at, worker);
                     Response::Registered(worker)
@@ -233,6 +241,19 @@ impl World {
                 Event::WorkerExpired { worker, .. } | Event::WorkerStopped { worker } => {
                     self.end_session(at, *worker);
                 }
+                Event::AttemptFinished {
+                    attempt,
+                    worker,
+                    accepted: true,
+                } => {
+                    let master = &mut self.masters[at];
+                    if let Some(leader) = master.leader.as_mut() {
+                        leader.watch.note_accepted(*attempt, *worker);
+                        leader
+                            .watch
+                            .note_plan(&master.state, *attempt, worker.worker);
+                    }
+                }
                 Event::AttemptFinished { .. }
                 | Event::JobChanged { .. }
                 | Event::JobEnded { .. }
@@ -281,6 +302,7 @@ impl World {
                 Purpose::Ahead(_)
                 | Purpose::Judge(..)
                 | Purpose::Housekeeping
+                | Purpose::Health
                 | Purpose::Unawaited
                 | Purpose::Copy(_) => {
                     self.replied(at, purpose, Vec::new());
@@ -313,6 +335,12 @@ impl World {
             };
             self.submit(at, Purpose::Expire(worker), vec![expire]);
         }
+        let age_ms = self.age_ms(at, term);
+        health::judge(self, at, age_ms);
+        health::rescue(self, at);
+        health::follow_demand(self, at, age_ms);
+        leaving::stop_drained(self, at);
+        admin::run_schedules(self, at);
         self.do_duties(at);
         self.do_data(at);
         self.hand_over(at);
@@ -336,7 +364,7 @@ impl World {
         if leader.grants_in_flight || leader.open_since_ms.is_none() {
             return;
         }
-        let liveness = leader.sessions.liveness();
+        let liveness = leader.liveness();
         let has_room = |seen: &vivat_core::WorkerLiveness| seen.want > 0 || seen.control_free;
         if !liveness.workers.values().any(has_room) {
             return;
@@ -347,6 +375,7 @@ impl World {
             self.back_up(at);
             return;
         }
+        truth::check_grants(self, at, &liveness, &grants);
         self.propose_grants(at, grants);
     }
 
@@ -365,7 +394,7 @@ impl World {
             return;
         }
         leader.looked_for_stragglers_ms = now_ms;
-        let liveness = leader.sessions.liveness();
+        let liveness = leader.liveness();
         let backups = vivat_core::backups(&master.state, &liveness, age_ms);
         if !backups.is_empty() {
             self.env.note(Fact::BackupProposed);
@@ -373,7 +402,7 @@ impl World {
         }
     }
 
-    fn propose_grants(&mut self, at: MasterAt, grants: Vec<Grant>) {
+    pub(super) fn propose_grants(&mut self, at: MasterAt, grants: Vec<Grant>) {
         let Some(leader) = self.masters[at].leader.as_mut() else {
             return;
         };
@@ -442,8 +471,12 @@ impl World {
         let forget = due.forget.into_iter().map(|job| Command::ForgetJob { job });
         let give_up = due.give_up.into_iter();
         let give_up = give_up.map(|job| Command::GiveUpNotice { job });
-        let commands: Vec<Command> = time_out.chain(forget).chain(give_up).collect();
-        if !commands.is_empty() && !leader.duties_in_flight {
+        let mut commands: Vec<Command> = time_out.chain(forget).chain(give_up).collect();
+        for worker in due.revoke {
+            self.env.note(Fact::AttemptsRevoked);
+            commands.push(Command::RevokeAttempts { worker, term });
+        }
+        if (!commands.is_empty() || due.is_age_behind) && !leader.duties_in_flight {
             leader.duties_in_flight = true;
             self.submit(at, Purpose::Housekeeping, commands);
         }
@@ -462,7 +495,7 @@ impl World {
         self.env.note(Fact::SegmentProbed);
         let answers = self
             .machine_of(holder.worker)
-            .is_some_and(|on| self.answers(on));
+            .is_some_and(|on| self.can_fetch(on, on));
         let healthy = answers && self.has_segment(holder.worker, map);
         let delay_ms = if answers {
             self.env.dice.within(2..=60)
@@ -529,5 +562,7 @@ fn can_move(state: &State, attempt: AttemptId, worker: WorkerId) -> bool {
     let (Some(job), Some(worker)) = (state.job(attempt.job()), state.worker(worker)) else {
         return false;
     };
-    worker.accepts_work() && worker.can_read_for(job)
+    worker.accepts_work()
+        && vivat_core::suits(worker, job, attempt.task)
+        && !vivat_core::scheduler::is_doubted(job, worker.id)
 }

@@ -3,6 +3,7 @@
 
 use vivat_core::command::{Applied, Command, Event, Reply};
 use vivat_shared::attempt::Outcome;
+use vivat_shared::details::StoreOutage;
 use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind, WorkerEpoch};
 
 use super::{AttemptState, Oracle};
@@ -87,8 +88,7 @@ impl Oracle {
         }
     }
 
-    /// Checks a second attempt at a task. There may be no third, and only maps and reduces
-    /// have two.
+    /// Checks a second attempt at a task. There may be no third, and a commit has no second.
     fn note_beside(
         &mut self,
         env: &mut Environment,
@@ -99,7 +99,7 @@ impl Oracle {
         let Some((first, second)) = beside else {
             return;
         };
-        let may_be = second.is_none() && !attempt.task.kind.is_control();
+        let may_be = second.is_none() && attempt.task.kind != TaskKind::Commit;
         self.ensure(may_be, "S2", || {
             format!("{attempt} is granted to {worker} beside {first} and {second:?}")
         });
@@ -270,8 +270,12 @@ fn outcome_of(command: &Command, of: AttemptId, by: WorkerEpoch) -> Option<&Outc
             attempt,
             worker,
             outcome,
-            ..
-        } if *attempt == of && *worker == by => Some(outcome),
+            run,
+        } if *attempt == of && *worker == by => {
+            // The wait for a store costs no attempt.
+            let waits = run.details.get::<StoreOutage>().is_some();
+            Some(if waits { &Outcome::HandedBack } else { outcome })
+        }
         Command::FinishAttempt { .. }
         | Command::OpenTerm { .. }
         | Command::SubmitJob { .. }

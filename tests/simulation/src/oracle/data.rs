@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_core::command::{Command, DataCommand, Proposal};
 use vivat_core::placement::is_listed;
-use vivat_core::query::lasting_holders;
 use vivat_core::state::{BlockRow, Dataset};
 use vivat_core::{State, apply, invariants};
 use vivat_shared::dataset::BlockSummary;
@@ -18,8 +17,9 @@ use super::segments::changes_workers;
 use crate::environment::Environment;
 use crate::evidence::Fact;
 use crate::jobs;
+use crate::truth::{is_live, is_marked};
 
-/// The blocks on the disk of each machine.
+/// The blocks on the disk of each machine that works.
 pub type Disks = Vec<(Option<WorkerId>, BTreeMap<BlockId, BlockSummary>)>;
 
 impl Oracle {
@@ -89,8 +89,12 @@ impl Oracle {
                 let Some((left, wanted)) = of(&self.reference, block).filter(|_| was) else {
                     continue;
                 };
+                let state = &self.reference;
+                let lasts = |holder: &&WorkerId| {
+                    state.worker(**holder).is_some_and(is_live) && !is_marked(state, **holder)
+                };
                 let enough = left.contains(&worker.worker)
-                    || lasting_holders(&self.reference, &left) >= usize::from(wanted);
+                    || left.iter().filter(lasts).count() >= usize::from(wanted);
                 self.ensure(enough, "S15", || {
                     format!("{worker} drops {block} as surplus, but only {left:?} have it")
                 });
@@ -179,21 +183,25 @@ impl Oracle {
         }
         for known in directory.iter() {
             for row in known.blocks.rows() {
-                if let Some(problem) = row_problem(state, known, row, disks) {
+                if let Some(problem) = row_problem(known, row, disks) {
                     return Some(problem);
                 }
             }
         }
         disks.iter().find_map(|(worker, blocks)| {
             let worker = (*worker)?;
-            let listed = |block: &&BlockId| is_listed(state, **block, worker);
-            let left = blocks.keys().find(|block| !listed(block))?;
+            let is_forgotten =
+                |dataset| directory.get(dataset).is_none() && !state.is_gone(dataset);
+            // Only an admin removes the blocks of datasets that a restore has forgotten.
+            let may_stay =
+                |block: BlockId| is_listed(state, block, worker) || is_forgotten(block.dataset);
+            let left = blocks.keys().find(|block| !may_stay(**block))?;
             Some(format!("{worker} keeps {left}, which nobody needs"))
         })
     }
 }
 
-fn row_problem(state: &State, known: &Dataset, row: &BlockRow, disks: &Disks) -> Option<String> {
+fn row_problem(known: &Dataset, row: &BlockRow, disks: &Disks) -> Option<String> {
     let id = BlockId {
         dataset: known.id,
         index: row.index,
@@ -207,13 +215,9 @@ fn row_problem(state: &State, known: &Dataset, row: &BlockRow, disks: &Disks) ->
         .workers
         .iter()
         .copied()
-        .filter(|worker| state.is_registered(*worker))
+        .filter(|worker| disks.iter().any(|(owner, _)| *owner == Some(*worker)))
         .collect();
-    let lasting = state
-        .workers()
-        .filter(|worker| worker.accepts_work())
-        .count();
-    let wanted = usize::from(known.spec.replicas).min(lasting);
+    let wanted = usize::from(known.spec.replicas).min(disks.len());
     if listed != holders {
         return Some(format!(
             "S6: {id} is on {holders:?} but listed on {listed:?}"

@@ -1,7 +1,7 @@
 //! Checks how jobs end, and what must hold at the end of a run.
 
 use vivat_core::command::Command;
-use vivat_core::state::{Job, JobEnd, Life, Phase};
+use vivat_core::state::{Job, JobEnd, Life, Phase, Worker};
 use vivat_core::{LivenessView, State, view};
 use vivat_shared::attempt::Counters;
 use vivat_shared::cause::{FailureCause, JobFailure};
@@ -12,7 +12,8 @@ use vivat_shared::view::JobState;
 use super::Oracle;
 use crate::environment::Environment;
 use crate::evidence::Fact;
-use crate::jobs;
+use crate::jobs::{self, READS_FEED, USES_STORE};
+use crate::truth::is_live;
 
 impl Oracle {
     pub(super) fn job_ended(&mut self, env: &mut Environment, id: JobId) {
@@ -77,13 +78,15 @@ impl Oracle {
                 Command::CancelJob { .. } | Command::TimeOutJob { .. } | Command::ForgetJob { .. }
             )
         };
-        let Some(active) = before.job(*job).and_then(Job::active) else {
+        let Some(known) = before.job(*job) else {
             return;
         };
+        let Some(active) = known.active() else {
+            return;
+        };
+        let may_commit = |worker: &Worker| is_live(worker) && worker.can_work_for(known);
         let goes_on = !active.commit.live(0).is_empty()
-            || before
-                .workers()
-                .any(vivat_core::state::Worker::accepts_work);
+            || !jobs::has(&known.spec, USES_STORE) && before.workers().any(may_commit);
         let may = !active.is_committing() || !goes_on || commands.iter().any(others);
         self.ensure(may, "S11", || {
             format!("{taken:?} ended {job} although its commit could go on")
@@ -273,11 +276,13 @@ impl Oracle {
         };
         let just = match &failure.cause {
             FailureCause::InputNotFound { .. } => {
-                jobs::Nature::of(&job.spec) == jobs::Nature::Empty
+                jobs::Nature::of(&job.spec) == jobs::Nature::Empty || account.may_miss_input
             }
-            FailureCause::Program { .. } | FailureCause::Storage { .. } => {
-                of(&account.failures) >= attempts_max
-            }
+            // The worker with the download has died, or could not be reached.
+            FailureCause::InputChanged { .. } => jobs::has(&job.spec, READS_FEED),
+            FailureCause::Program { .. }
+            | FailureCause::Storage { .. }
+            | FailureCause::DiskFull { .. } => of(&account.failures) >= attempts_max,
             FailureCause::WorkerCrashed => {
                 env.note(Fact::JobCrashedItsWorkers);
                 let named = task.and_then(|task| account.crashes.get(&task));
@@ -293,7 +298,6 @@ impl Oracle {
             }
             FailureCause::InputIsDirectory { .. }
             | FailureCause::InputUnreadable { .. }
-            | FailureCause::InputChanged { .. }
             | FailureCause::InvalidInput { .. }
             | FailureCause::PlanTooLarge { .. }
             | FailureCause::ProgramNotFound { .. }
@@ -304,7 +308,6 @@ impl Oracle {
             | FailureCause::OutputConflict(_)
             | FailureCause::OutputUnwritable { .. }
             | FailureCause::Panicked { .. }
-            | FailureCause::DiskFull { .. }
             | FailureCause::TooManySkipped { .. }
             | FailureCause::Internal { .. } => false,
         };

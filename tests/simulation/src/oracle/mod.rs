@@ -33,6 +33,7 @@ use crate::event::MasterAt;
 use crate::evidence::Fact;
 use crate::leader::LEASE_MS;
 use crate::raft::Entry;
+use crate::truth::is_live;
 
 /// Every time this many entries were applied, the reference state is encoded as a
 /// snapshot and decoded again, and whole states are compared.
@@ -65,7 +66,7 @@ enum AttemptState {
 }
 
 /// The oracle's record of a job.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Account {
     granted: u64,
     accepted: u64,
@@ -86,6 +87,8 @@ struct Account {
     commits: bool,
     /// True if the job ended although nobody knows whether its commit took effect.
     abandoned: bool,
+    /// True if a worker without the mount has looked for its input.
+    may_miss_input: bool,
     cancel_proposed: bool,
     cancel_won: Option<bool>,
     published: Option<Vec<CommittedPart>>,
@@ -96,7 +99,7 @@ struct Account {
 }
 
 /// The oracle that the module describes.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Oracle {
     reference: State,
     chain: Vec<u64>,
@@ -131,6 +134,22 @@ impl Oracle {
     /// Returns the first violation that was found.
     pub fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
+    }
+
+    /// Returns the state after all committed entries.
+    pub fn state(&self) -> &State {
+        &self.reference
+    }
+
+    /// Returns true if an attempt is granted, and has not ended.
+    pub fn is_live(&self, attempt: AttemptId) -> bool {
+        let known = self.attempt_states.get(&attempt);
+        known.is_some_and(|(_, state)| *state == AttemptState::Live)
+    }
+
+    /// Records that a worker without the mount has looked for the input of a job.
+    pub fn allow_missing_input(&mut self, job: JobId) {
+        self.account(job).may_miss_input = true;
     }
 
     /// Records a violation, unless there already is one.
@@ -238,6 +257,8 @@ impl Oracle {
                 | Command::AssignAttempts { term, .. }
                 | Command::JudgeSegment { term, .. }
                 | Command::RaiseLevel { term, .. }
+                | Command::RevokeAttempts { term, .. }
+                | Command::SetHealth { term, .. }
                 | Command::OpenTerm { term, .. } => Some(*term),
                 Command::SubmitJob { .. }
                 | Command::CancelJob { .. }
@@ -248,7 +269,6 @@ impl Oracle {
                 | Command::AppendPlan { .. }
                 | Command::FinishAttempt { .. }
                 | Command::ReportFetchFailure { .. }
-                | Command::RevokeAttempts { .. }
                 | Command::Data(_)
                 | Command::Admission(_)
                 | Command::Seat(_)
@@ -264,7 +284,6 @@ impl Oracle {
                 | Command::SubmitRequest { .. }
                 | Command::Schedule { .. }
                 | Command::SetLimits(_)
-                | Command::SetHealth { .. }
                 | Command::ForgetJob { .. } => None,
             };
             let taken = !matches!(reply, Reply::Rejected(_));
@@ -372,7 +391,9 @@ impl Oracle {
     pub fn draining(&self) -> Vec<WorkerId> {
         let workers = self.reference.workers();
         workers
-            .filter(|worker| worker.is_registered() && !worker.accepts_work())
+            .filter(|worker| {
+                worker.is_registered() && (!is_live(worker) || worker.drained_by_age_ms.is_some())
+            })
             .map(|worker| worker.id)
             .collect()
     }

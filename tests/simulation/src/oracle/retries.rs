@@ -14,7 +14,7 @@ use crate::event::Response;
 use crate::evidence::Fact;
 
 /// The maps and reduces that a round had finished when its job was retried.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Kept {
     pub(super) accepted: BTreeMap<TaskId, AttemptId>,
     ever_accepted: Vec<TaskId>,

@@ -10,9 +10,10 @@ use vivat_core::limits::HEALTHY_PROBES_MAX;
 use vivat_shared::ids::{AttemptId, WorkerId};
 
 use super::Oracle;
+use crate::truth::{is_live, is_marked};
 
 /// The reports about one map attempt's segments.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Complaints {
     reporters: BTreeSet<WorkerId>,
     /// Probes that found the segments intact since a second worker complained.
@@ -20,7 +21,7 @@ struct Complaints {
 }
 
 /// All complaints, and the maps that may run again although their segments are intact.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct SegmentBooks {
     complaints: BTreeMap<AttemptId, Complaints>,
     justified: BTreeSet<AttemptId>,
@@ -43,8 +44,8 @@ impl Oracle {
                 let known = self.segments.complaints.entry(*map).or_default();
                 known.healthy = known.healthy.saturating_add(1);
                 let alone = commands.iter().any(changes_workers)
-                    || !others(before, &known.reporters)
-                    || !others(&self.reference, &known.reporters);
+                    || !others(before, *map, &known.reporters)
+                    || !others(&self.reference, *map, &known.reporters);
                 let told = known.reporters.len() > 1 || alone;
                 if told && known.healthy >= HEALTHY_PROBES_MAX {
                     self.segments.justified.insert(*map);
@@ -103,9 +104,14 @@ impl Oracle {
 }
 
 /// Returns true if a worker that did not complain could run a reduce.
-fn others(state: &State, reporters: &BTreeSet<WorkerId>) -> bool {
-    let mut workers = state.workers();
-    workers.any(|worker| worker.accepts_work() && !reporters.contains(&worker.id))
+fn others(state: &State, map: AttemptId, reporters: &BTreeSet<WorkerId>) -> bool {
+    let job = state.job(map.job());
+    state.workers().any(|worker| {
+        is_live(worker)
+            && !is_marked(state, worker.id)
+            && job.is_some_and(|job| worker.can_work_for(job))
+            && !reporters.contains(&worker.id)
+    })
 }
 
 pub(super) fn changes_workers(command: &Command) -> bool {
@@ -115,5 +121,8 @@ pub(super) fn changes_workers(command: &Command) -> bool {
             | Command::ExpireWorker { .. }
             | Command::DrainWorker { .. }
             | Command::LeaveCluster(_)
+            | Command::SetHealth { .. }
+            | Command::AnnounceSecrets { .. }
+            | Command::RemoveWorker { .. }
     )
 }

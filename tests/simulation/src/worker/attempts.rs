@@ -8,19 +8,24 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, JobId};
 use vivat_shared::job::JobSpec;
 use vivat_shared::plan::checksum;
+use vivat_shared::run_time::RunReport;
+use vivat_shared::timeline::KillReason;
 
-use super::{Held, Pending, Phase};
+use super::{Held, Pending, Phase, outside};
 use crate::event::{Delivery, MachineAt, Request, WorkerTimer};
 use crate::evidence::Fact;
 use crate::jobs::{self, Nature};
 use crate::world::World;
+
+/// Time between two checks of whether an attempt that stands still can go on.
+const STILL_MS: u64 = 500;
 
 impl World {
     pub(super) fn take_in(&mut self, at: MachineAt, delivery: Delivery) {
         let mut to_fetch = Vec::new();
         for assignment in delivery.assignments {
             let attempt = assignment.attempt;
-            let Some(spec) = delivery.specs.get(&attempt.job()).cloned() else {
+            let Some((spec, retries)) = delivery.specs.get(&attempt.job()).cloned() else {
                 continue;
             };
             let Some(process) = self.process_mut(at) else {
@@ -42,7 +47,11 @@ impl World {
             let held = Held {
                 assignment,
                 spec,
+                retries,
                 phase,
+                run: RunReport::default(),
+                still_since_ms: None,
+                has_begun_command: false,
                 gathered: BTreeMap::new(),
                 failed_fetches: BTreeMap::new(),
             };
@@ -71,6 +80,9 @@ impl World {
             if self.faulty && self.env.dice.chance(40) {
                 self.env.note(Fact::FinishedLate);
                 takes_ms *= if self.env.dice.chance(250) { 30 } else { 8 };
+            }
+            if outside::begin_command(self, at, attempt) && self.faulty {
+                takes_ms += self.env.dice.below(8_000);
             }
             self.worker_timer(takes_ms, at, WorkerTimer::AttemptDone { attempt, run });
         }
@@ -102,18 +114,19 @@ impl World {
     }
 
     pub(super) fn attempt_done(&mut self, at: MachineAt, attempt: AttemptId, run: u64) {
-        let machine = &mut self.machines[at];
-        let sick = machine.sick;
-        let Some(held) = machine
-            .process
-            .as_mut()
-            .and_then(|process| process.held.get_mut(&attempt))
-        else {
+        let sick = self.machines[at].sick;
+        let Some(held) = self.held(at, attempt).cloned() else {
             return;
         };
         if !matches!(held.phase, Phase::Running { run: current } if current == run) {
             return;
         }
+        if outside::is_blocked(self, at, &held) {
+            self.stand_still(at, attempt, run);
+            return;
+        }
+        outside::begin_command(self, at, attempt);
+
         let spec = held.spec.clone();
         let work = held.assignment.work.clone();
         let gathered = held.gathered.clone();
@@ -131,7 +144,26 @@ impl World {
             self.finish(at, attempt, failed(cause));
             return;
         }
-        self.work(at, attempt, (&spec, work), gathered);
+        let mut told = held.run.details.clone();
+        let obstacle = outside::meet(self, at, &held, &mut told);
+        if let Some(held) = self.held_mut(at, attempt) {
+            held.run.details = told;
+        }
+        match obstacle {
+            Some(outcome) => self.finish(at, attempt, outcome),
+            None => self.work(at, attempt, (&spec, work), gathered),
+        }
+    }
+
+    fn stand_still(&mut self, at: MachineAt, attempt: AttemptId, run: u64) {
+        let now_ms = self.env.now_ms;
+        if let Some(held) = self.held_mut(at, attempt)
+            && held.still_since_ms.is_none()
+        {
+            held.still_since_ms = Some(now_ms);
+            self.env.note(Fact::AttemptStalled);
+        }
+        self.worker_timer(STILL_MS, at, WorkerTimer::AttemptDone { attempt, run });
     }
 
     /// Does the work of an attempt that does not fail.
@@ -189,10 +221,6 @@ impl World {
                 self.finish(at, attempt, Outcome::Notified);
             }
         }
-    }
-
-    fn held_mut(&mut self, at: MachineAt, attempt: AttemptId) -> Option<&mut Held> {
-        self.process_mut(at)?.held.get_mut(&attempt)
     }
 
     fn finish(&mut self, at: MachineAt, attempt: AttemptId, outcome: Outcome) {
@@ -269,6 +297,11 @@ impl World {
     /// Stops attempts. Those that have finished stay until the leader answers their
     /// report.
     pub(super) fn kill_attempts(&mut self, at: MachineAt, attempts: &[AttemptId]) {
+        for attempt in attempts {
+            if self.held(at, *attempt).is_some_and(Held::runs_command) {
+                outside::interrupt_command(self, at, *attempt);
+            }
+        }
         let machine = &mut self.machines[at];
         let Some(process) = machine.process.as_mut() else {
             return;
@@ -288,6 +321,22 @@ impl World {
             self.env.note(Fact::AttemptKilledByOrder);
             self.fill_slots(at);
             self.pull_work(at);
+        }
+    }
+
+    /// Gives up attempts that should run elsewhere, unless they have begun a command.
+    pub(super) fn abandon(&mut self, at: MachineAt, attempts: &[AttemptId]) {
+        self.hand_back(at, attempts);
+        for &attempt in attempts {
+            if let Some(held) = self.held_mut(at, attempt)
+                && matches!(held.phase, Phase::Running { .. })
+                && !held.has_begun_command
+            {
+                held.run.kill_reason = Some(KillReason::Stalled);
+                self.env.note(Fact::AttemptAbandoned);
+                self.machines[at].marks.remove(&attempt);
+                self.finish(at, attempt, Outcome::Killed);
+            }
         }
     }
 
@@ -312,6 +361,12 @@ impl World {
                 .disk
                 .retain(|attempt, _| attempt.job() != *job);
         }
+    }
+}
+
+impl Held {
+    pub(super) fn runs_command(&self) -> bool {
+        self.has_begun_command && matches!(self.phase, Phase::Running { .. })
     }
 }
 

@@ -153,7 +153,9 @@ impl World {
             .filter_map(|it| self.oracle.blocks_of(*it));
         let is_there = |block: BlockId| {
             let mut machines = self.machines.iter().enumerate();
-            machines.any(|(at, it)| self.answers(at) && it.blocks.contains_key(&block))
+            machines.any(|(there, machine)| {
+                self.can_fetch(at, there) && machine.blocks.contains_key(&block)
+            })
         };
         if !read.flatten().all(is_there) {
             self.env.note(Fact::StageInputMissed);
@@ -178,7 +180,7 @@ impl World {
             let Some(worker) = self.machines[machine].worker else {
                 continue;
             };
-            if self.answers(machine) && !workers.contains(&worker) {
+            if self.can_fetch(at, machine) && !workers.contains(&worker) {
                 self.machines[machine].blocks.insert(id, summary);
                 workers.push(worker);
             }

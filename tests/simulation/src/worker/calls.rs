@@ -1,13 +1,14 @@
 //! The calls of a worker process to the leader, and how it handles the answers.
 
 use vivat_core::command::HeldSegments;
-use vivat_core::leaving::LeaveRequest;
-use vivat_shared::attempt::Outcome;
-use vivat_shared::ids::{AttemptId, WorkerEpoch};
+use vivat_shared::ids::WorkerEpoch;
+use vivat_shared::secrets::Owners;
 
-use super::{Pending, Phase, Process};
-use crate::event::{CallId, MachineAt, MasterAt, Request, Response, WorkerTimer};
+use super::{Leaving, Pending, Phase, Process, health, leaving};
+use crate::event::{CallId, Heartbeat, MachineAt, MasterAt, Request, Response, WorkerTimer};
 use crate::evidence::Fact;
+use crate::jobs::SECRET;
+use crate::recipe::Fault;
 use crate::world::World;
 
 /// Maximum number of reports in one call.
@@ -46,6 +47,8 @@ impl World {
 
     pub(super) fn beat(&mut self, at: MachineAt) {
         let jobs = self.machines[at].jobs();
+        let limit = self.machines[at].faults.limit();
+        let checks = health::check(self, at);
         let Some(process) = self.process_mut(at) else {
             return;
         };
@@ -59,23 +62,44 @@ impl World {
             .filter(|(_, held)| matches!(held.phase, Phase::Running { .. }))
             .map(|(attempt, _)| *attempt)
             .collect();
-        let body = Request::Heartbeat {
+        let heartbeat = Heartbeat {
             worker,
             held,
             running,
             jobs,
+            checks,
+            limit,
         };
-        self.call(at, Pending::Beat, body);
-        if let Some(mode) = self.machines[at].leaving {
-            let request = LeaveRequest {
-                worker,
-                mode,
-                may_drop: self.env.dice.chance(500),
-                receives_upload: false,
-                awaits_holders: false,
-            };
-            self.call(at, Pending::Leave, Request::Leave(request));
+        self.call(at, Pending::Beat, Request::Heartbeat(Box::new(heartbeat)));
+        self.announce(at, worker);
+        // Its hours may have begun.
+        self.pull_work(at);
+        leaving::go_on(self, at, worker);
+    }
+
+    /// Tells the leader whether the worker has the secret, unless that knows it.
+    fn announce(&mut self, at: MachineAt, worker: WorkerEpoch) {
+        let lacks_secret = self.machines[at].faults.lacks_secret;
+        let sequence = self.env.now_ms;
+        if !self.recipe.has_fault(Fault::LoseSecret) {
+            return;
         }
+        let Some(process) = self.process_mut(at) else {
+            return;
+        };
+        if process.announced_lack == Some(lacks_secret) {
+            return;
+        }
+        process.announced_lack = None;
+        let secret = (!lacks_secret).then(|| (SECRET.to_owned(), Owners::All));
+        let body = Request::Announce {
+            worker,
+            sequence,
+            secrets: secret.into_iter().collect(),
+        };
+        let is_older = |pending: &Pending| matches!(pending, Pending::Announce { .. });
+        process.calls.retain(|_, pending| !is_older(pending));
+        self.call(at, Pending::Announce { lacks_secret }, body);
     }
 
     /// Pulls work, unless a pull is already waiting that asks for as much.
@@ -83,11 +107,15 @@ impl World {
         let Some((want, control_free)) = self.room(at) else {
             return;
         };
+        let is_closed = self.is_closed(at);
         let outgrown = |pending: &Pending| match pending {
             Pending::Pull {
                 want: asked,
                 control_free: asked_control,
-            } => Some((want > 0 && *asked == 0) || (control_free && !asked_control)),
+            } => {
+                let has_closed = is_closed && (*asked > 0 || *asked_control);
+                Some((want > 0 && *asked == 0) || (control_free && !asked_control) || has_closed)
+            }
             Pending::Register
             | Pending::Restore
             | Pending::Beat
@@ -96,6 +124,7 @@ impl World {
             | Pending::Chunk(_)
             | Pending::Locate(_)
             | Pending::Leave
+            | Pending::Announce { .. }
             | Pending::Complain => None,
         };
         let Some(process) = self.process_mut(at) else {
@@ -137,10 +166,12 @@ impl World {
             Phase::Finished(outcome) => Some(outcome.clone()),
             Phase::Fetching | Phase::Ready | Phase::Running { .. } | Phase::Sending { .. } => None,
         };
-        let reports: Vec<(AttemptId, Outcome)> = process
+        let reports: Vec<_> = process
             .held
             .iter()
-            .filter_map(|(attempt, held)| Some((*attempt, finished(&held.phase)?)))
+            .filter_map(|(attempt, held)| {
+                Some((*attempt, finished(&held.phase)?, held.run.clone()))
+            })
             .take(REPORTS_MAX)
             .collect();
         if reports.is_empty() {
@@ -165,9 +196,25 @@ impl World {
         match (body, pending) {
             (Response::Registered(worker), Pending::Register) => self.registered(at, worker),
             (Response::Stale, _) => self.epoch_is_over(at),
-            (Response::Beat { kill, ended }, _) => {
+            (
+                Response::Beat {
+                    kill,
+                    ended,
+                    abandon,
+                    peers,
+                },
+                _,
+            ) => {
                 self.kill_attempts(at, &kill);
+                self.abandon(at, &abandon);
                 self.delete_jobs(at, &ended);
+                self.set_peers(at, &peers);
+            }
+            (Response::MayGo, Pending::Leave) => leaving::end(self, at),
+            (Response::Done, Pending::Announce { lacks_secret }) => {
+                if let Some(process) = self.process_mut(at) {
+                    process.announced_lack = Some(lacks_secret);
+                }
             }
             (Response::Delivery(delivery), Pending::Pull { .. }) => {
                 self.kill_attempts(at, &delivery.kill);
@@ -206,12 +253,22 @@ impl World {
                 | Response::Job { .. }
                 | Response::View
                 | Response::Dataset { .. }
+                | Response::MayGo
                 | Response::Place(_)
                 | Response::BlockOrders(_)
                 | Response::NotLeader { .. }
                 | Response::Unknown,
                 _,
             ) => {}
+        }
+    }
+
+    fn set_peers(&mut self, at: MachineAt, peers: &[WorkerEpoch]) {
+        if let Some(process) = self.process_mut(at) {
+            process.peers.retain(|known, _| peers.contains(known));
+            for peer in peers {
+                process.peers.entry(*peer).or_default();
+            }
         }
     }
 
@@ -224,6 +281,7 @@ impl World {
         process.epoch = Some(worker);
         process.crashed.clear();
         process.restored = false;
+        process.announced_lack = None;
         process.reported_to = None;
         self.worker_timer(1, at, WorkerTimer::ReportBlocks);
         if self.machines[at].disk.is_empty() {
@@ -248,13 +306,7 @@ impl World {
     /// stay.
     fn epoch_is_over(&mut self, at: MachineAt) {
         if self.machines[at].leaving.is_some() && self.worker_on(at).is_none() {
-            // It has left. The next worker on this machine may get a new folder.
-            self.env.note(Fact::WorkerLeft);
-            self.machines[at].leaving = None;
-            self.kill_machine(at, 1_000);
-            if self.env.dice.chance(500) {
-                self.wipe_machine(at);
-            }
+            leaving::end(self, at);
             return;
         }
         self.env.note(Fact::ZombieRefused);
@@ -296,9 +348,16 @@ impl World {
             Pending::Chunk(attempt) => WorkerTimer::Chunk { attempt },
             Pending::Locate(attempt) => WorkerTimer::Fetch { attempt },
             // The next heartbeat or the next failed fetch repeats the information.
-            Pending::Beat | Pending::Leave | Pending::Complain => return,
+            Pending::Beat | Pending::Leave | Pending::Announce { .. } | Pending::Complain => return,
         };
         self.worker_timer(pause_ms, at, retry);
+    }
+
+    /// Returns true if the worker takes no work: outside its hours, and once its time is up.
+    fn is_closed(&self, at: MachineAt) -> bool {
+        let machine = &self.machines[at];
+        let leaving = machine.leaving.map(|departure| departure.how);
+        machine.faults.rests || leaving.is_some_and(|how| how != Leaving::Idle)
     }
 
     /// Returns how many more attempts the process can take, and whether its control
@@ -306,6 +365,9 @@ impl World {
     fn room(&self, at: MachineAt) -> Option<(u32, bool)> {
         let machine = &self.machines[at];
         let process = machine.process.as_ref()?;
+        if self.is_closed(at) {
+            return Some((0, false));
+        }
         let slots = machine.slots as usize;
         let waiting = process.count(|phase| matches!(phase, Phase::Ready));
         let running = process.count(|phase| matches!(phase, Phase::Running { .. }));
@@ -336,6 +398,7 @@ fn is_no_answer(body: &Response) -> Option<Option<MasterAt>> {
         | Response::Job { .. }
         | Response::View
         | Response::Dataset { .. }
+        | Response::MayGo
         | Response::Place(_)
         | Response::BlockOrders(_) => None,
     }

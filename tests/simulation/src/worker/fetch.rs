@@ -110,6 +110,9 @@ impl World {
         let Some(there) = self.machine_of(location.holder.worker) else {
             return Fetched::Unreachable;
         };
+        if !self.can_fetch(at, there) {
+            return Fetched::Unreachable;
+        }
         if there == at {
             let whole = self.machines[at].disk.contains_key(&map);
             return if whole { Fetched::Whole } else { Fetched::Gone };
@@ -119,7 +122,7 @@ impl World {
             return Fetched::Unreachable;
         }
         let lost = self.env.fault_rates.loss / 2;
-        if !self.answers(there) || self.env.dice.chance(lost) {
+        if self.env.dice.chance(lost) {
             return Fetched::Unreachable;
         }
         if self.machines[there].disk.contains_key(&map) {

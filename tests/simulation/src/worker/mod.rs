@@ -9,17 +9,23 @@ mod attempts;
 mod blocks;
 mod calls;
 mod fetch;
+mod health;
+pub mod leaving;
+mod outside;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use vivat_core::command::WorkerInfo;
-use vivat_core::leaving::LeaveMode;
 use vivat_shared::attempt::{Assignment, Outcome};
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{AttemptId, BlockId, JobId, WorkerEpoch, WorkerId};
 use vivat_shared::job::{HostIdentity, JobSpec};
+use vivat_shared::run_time::RunReport;
 use vivat_shared::size_code::SizeCode;
 
+pub use self::health::{MachineFaults, Mount};
+pub use self::leaving::{Departure, Leaving};
+pub use self::outside::Outside;
 use crate::event::{CallId, Caller, Event, MachineAt, MasterAt, Message, Request, WorkerTimer};
 use crate::evidence::Fact;
 use crate::leader::LEASE_MS;
@@ -54,7 +60,13 @@ pub(crate) enum Phase {
 pub(crate) struct Held {
     assignment: Assignment,
     spec: JobSpec,
+    /// How often its job had been retried.
+    retries: u32,
     phase: Phase,
+    /// What its report has beside the outcome.
+    run: RunReport,
+    still_since_ms: Option<u64>,
+    has_begun_command: bool,
     /// For a reduce: the map tasks whose segments were fetched.
     gathered: BTreeMap<u32, u16>,
     /// For a reduce: by map task and attempt, how many fetches failed and when the last
@@ -75,6 +87,7 @@ enum Pending {
     Locate(AttemptId),
     Complain,
     Leave,
+    Announce { lacks_secret: bool },
 }
 
 /// A worker process.
@@ -94,6 +107,10 @@ pub(crate) struct Process {
     /// The master that the process believes to be the leader.
     target: MasterAt,
     runs: u64,
+    /// The workers that it calls, and since when that fails.
+    peers: BTreeMap<WorkerEpoch, Option<u64>>,
+    /// What a leader last confirmed about its secret under this epoch.
+    announced_lack: Option<bool>,
 }
 
 #[derive(Debug)]
@@ -117,7 +134,19 @@ pub(crate) struct Machine {
     /// True if its attempts fail.
     pub sick: bool,
     /// Set while it asks to leave the cluster.
-    pub leaving: Option<LeaveMode>,
+    pub leaving: Option<Departure>,
+    /// When it last got SIGTERM.
+    terminated_ms: u64,
+    pub faults: MachineFaults,
+    /// True if it has ever had a fault for which its worker may be marked.
+    pub was_broken: bool,
+    pub has_missed_mount: bool,
+    /// True if it has ever been full or outside its hours. The leader may still believe that.
+    pub had_limit: bool,
+    /// When a leader last got a message from it.
+    pub heard_ms: u64,
+    /// Its copies of web files, by job and retries.
+    pub downloads: BTreeSet<(JobId, u32)>,
     /// Machines that it cannot fetch from.
     pub cut_from: BTreeSet<MachineAt>,
 }
@@ -137,8 +166,19 @@ impl Machine {
             lies: false,
             sick: false,
             leaving: None,
+            terminated_ms: 0,
+            faults: MachineFaults::default(),
+            was_broken: false,
+            has_missed_mount: false,
+            had_limit: false,
+            heard_ms: 0,
+            downloads: BTreeSet::new(),
             cut_from: BTreeSet::new(),
         }
+    }
+
+    fn address(&self) -> String {
+        format!("{}:2", self.uid)
     }
 
     /// Returns true if the process holds any attempts.
@@ -153,7 +193,7 @@ impl Machine {
         vivat_shared::features::announce(&mut labels);
         WorkerInfo {
             uid: self.uid.clone(),
-            address: format!("{}:2", self.uid),
+            address: self.address(),
             pid: self.life,
             slots: self.slots,
             host: HostIdentity("here".to_owned()),
@@ -181,6 +221,21 @@ impl World {
         machine.process.is_some() && machine.stalled_until_ms <= self.env.now_ms
     }
 
+    /// Returns true if the machine would store a block now.
+    pub fn stores(&self, at: MachineAt) -> bool {
+        let faults = self.machines[at].faults;
+        self.answers(at) && !faults.disk_hangs() && !faults.is_full
+    }
+
+    /// Returns true if the worker on one machine could read from the disk of another now.
+    pub fn can_fetch(&self, at: MachineAt, from: MachineAt) -> bool {
+        let is_cut = at != from
+            && [at, from]
+                .iter()
+                .any(|end| self.machines[*end].faults.is_cut_off);
+        self.answers(from) && !self.machines[from].faults.disk_hangs() && !is_cut
+    }
+
     /// Returns true if the worker's disk has the segments of a map attempt.
     pub fn has_segment(&self, holder: WorkerId, map: AttemptId) -> bool {
         self.machine_of(holder)
@@ -190,9 +245,12 @@ impl World {
     pub fn start_machine(&mut self, at: MachineAt) {
         let target = self.env.dice.index(self.masters.len());
         let machine = &mut self.machines[at];
-        if machine.process.is_some() {
+        if machine.process.is_some() || machine.faults.is_gone {
             return;
         }
+        machine
+            .leaving
+            .take_if(|departure| departure.is_terminated());
         machine.life += 1;
         machine.stalled_until_ms = 0;
         machine.process = Some(Process {
@@ -206,6 +264,8 @@ impl World {
             calls: BTreeMap::new(),
             target,
             runs: 0,
+            peers: BTreeMap::new(),
+            announced_lack: None,
         });
         self.env.say(|| format!("machine {at} starts"));
         self.worker_timer(0, at, WorkerTimer::Register);
@@ -233,6 +293,7 @@ impl World {
         let machine = &mut self.machines[at];
         machine.disk.clear();
         machine.blocks.clear();
+        machine.downloads.clear();
         machine.marks.clear();
         // Half of the machines come back as another worker. The others keep their uid,
         // as if a volume had been restored empty.
@@ -286,6 +347,14 @@ impl World {
         self.machines[at].process.as_mut()
     }
 
+    fn held(&self, at: MachineAt, attempt: AttemptId) -> Option<&Held> {
+        self.machines[at].process.as_ref()?.held.get(&attempt)
+    }
+
+    fn held_mut(&mut self, at: MachineAt, attempt: AttemptId) -> Option<&mut Held> {
+        self.process_mut(at)?.held.get_mut(&attempt)
+    }
+
     pub fn on_worker_timer(&mut self, at: MachineAt, life: u32, timer: WorkerTimer) {
         if self.machines[at].life != life || self.machines[at].process.is_none() {
             return;
@@ -326,6 +395,7 @@ impl World {
             | Pending::Chunk(_)
             | Pending::Locate(_)
             | Pending::Leave
+            | Pending::Announce { .. }
             | Pending::Complain => CALL_TIMEOUT_MS,
         };
         let Some(process) = self.process_mut(at) else {

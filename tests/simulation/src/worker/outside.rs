@@ -1,0 +1,246 @@
+//! What attempts meet outside the cluster: mounts, a store, web files, tables, and whatever
+//! commands do.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use vivat_shared::attempt::Outcome;
+use vivat_shared::cause::FailureCause;
+use vivat_shared::details::{
+    Absence, Details, DownloadHolder, DownloadSource, GrantTerms, LoadStart, StoreOutage,
+    UncheckedAbsence,
+};
+use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind};
+use vivat_shared::job::JobSpec;
+
+use super::attempts::failed;
+use super::{Held, Mount};
+use crate::event::MachineAt;
+use crate::evidence::Fact;
+use crate::jobs::{self, APPENDS, Nature, READS_FEED, USES_STORE};
+use crate::oracle::Violation;
+use crate::world::World;
+
+/// The things that no restore takes back.
+#[derive(Debug, Default)]
+pub struct Outside {
+    pub is_store_away: bool,
+    /// The transaction id of each job in the table that all jobs append to.
+    transactions: BTreeMap<JobId, i64>,
+    /// The transaction id that the first plan of a job has seen. Its commit deletes this note.
+    first_plans: BTreeMap<JobId, i64>,
+    /// The jobs whose rows the table has, by id and time of submission.
+    appended: BTreeSet<(JobId, u64)>,
+    /// The tasks whose command an order has stopped, with the retries of their job.
+    pub interrupted: BTreeSet<(TaskId, u32)>,
+    /// Whether a worker that has always had the mount was registered when a plan was delivered.
+    pub has_witness: BTreeMap<AttemptId, bool>,
+}
+
+fn uses_mount(spec: &JobSpec, task: TaskId) -> bool {
+    let reads_files = spec.inputs.iter().any(|input| input.dataset().is_none());
+    reads_files && task.round.step == 0 && matches!(task.kind, TaskKind::Plan | TaskKind::Map)
+}
+
+/// Returns true if an attempt stands still, because the disk or the mount hangs.
+pub(super) fn is_blocked(world: &World, at: MachineAt, held: &Held) -> bool {
+    let task = held.assignment.attempt.task;
+    let faults = world.machines[at].faults;
+    let hangs = faults.disk_hangs() || faults.mount == Mount::Hangs && uses_mount(&held.spec, task);
+    hangs && task.kind != TaskKind::Notify && !held.has_begun_command
+}
+
+fn retries(world: &World, job: JobId) -> u32 {
+    world.oracle.state().job(job).map_or(0, |job| job.retries)
+}
+
+/// Begins the command of an attempt, if it has one and can. Returns true if it has.
+pub(super) fn begin_command(world: &mut World, at: MachineAt, attempt: AttemptId) -> bool {
+    let Some(held) = world.held(at, attempt) else {
+        return false;
+    };
+    let has_command = Nature::of(&held.spec) == Nature::Command && !attempt.task.kind.is_control();
+    if !has_command || held.has_begun_command || is_blocked(world, at, held) {
+        return false;
+    }
+    world.env.note(Fact::CommandBegan);
+    let run = (attempt.task, retries(world, attempt.job()));
+    if world.outside.interrupted.contains(&run) && world.oracle.is_live(attempt) {
+        let detail = format!("{attempt} repeats a command that the leader has stopped");
+        world
+            .oracle
+            .report(Violation::new("single attempt", detail));
+    }
+    if let Some(held) = world.held_mut(at, attempt) {
+        held.has_begun_command = true;
+    }
+    true
+}
+
+/// Records that an order stops a command, although its worker is not lost.
+pub(super) fn interrupt_command(world: &mut World, at: MachineAt, attempt: AttemptId) {
+    let is_current = world.machines[at]
+        .process
+        .as_ref()
+        .and_then(|process| process.epoch)
+        .is_some_and(|own| world.oracle.state().current_epoch(own.worker) == Some(own.epoch));
+    if is_current && let Some(held) = world.held(at, attempt) {
+        let run = (attempt.task, held.retries);
+        world.outside.interrupted.insert(run);
+    }
+}
+
+/// Lets an attempt use what its job uses. Returns its outcome if it cannot go on. `told` gets the
+/// details of its report.
+pub(super) fn meet(
+    world: &mut World,
+    at: MachineAt,
+    held: &Held,
+    told: &mut Details,
+) -> Option<Outcome> {
+    let task = held.assignment.attempt.task;
+    let faults = world.machines[at].faults;
+    if task.kind == TaskKind::Notify {
+        return None;
+    }
+    if world.outside.is_store_away && jobs::has(&held.spec, USES_STORE) {
+        world.env.note(Fact::StoreWasAway);
+        told.add(&StoreOutage {
+            store: "s3://lake".to_owned(),
+            answer: "503".to_owned(),
+            is_certain: true,
+        });
+        let detail = "the store is away".to_owned();
+        return Some(failed(FailureCause::Storage { detail }));
+    }
+    if faults.is_full && task.kind == TaskKind::Map {
+        let what = "a segment".to_owned();
+        return Some(failed(FailureCause::DiskFull { what }));
+    }
+
+    let appends = jobs::has(&held.spec, APPENDS);
+    if faults.mount == Mount::Missing && appends && task.kind == TaskKind::Plan {
+        if find_nothing(world, held, told) {
+            return Some(Outcome::HandedBack);
+        }
+    } else if faults.mount == Mount::Missing && uses_mount(&held.spec, task) {
+        world.oracle.allow_missing_input(task.round.job);
+        let path = "in".to_owned();
+        return Some(failed(FailureCause::InputNotFound { path }));
+    }
+
+    if jobs::has(&held.spec, READS_FEED) && !read_feed(world, at, held, told) {
+        return Some(failed(FailureCause::InputChanged {
+            path: "http://127.0.0.1/feed".to_owned(),
+            detail: "it has another size".to_owned(),
+        }));
+    }
+    if appends && task.kind == TaskKind::Plan {
+        plan_append(world, held, told);
+    } else if appends && task.kind == TaskKind::Commit {
+        commit_append(world, held);
+    }
+    None
+}
+
+/// Tells that a plan finds no table. Returns true if it leaves the task to another worker.
+fn find_nothing(world: &mut World, held: &Held, told: &mut Details) -> bool {
+    let attempt = held.assignment.attempt;
+    let place = "table".to_owned();
+    let terms: GrantTerms = held.assignment.details.get().unwrap_or_default();
+    let is_confirmed = terms.known_absent.contains(&place);
+    told.add(&Absence {
+        place: place.clone(),
+    });
+    if is_confirmed {
+        return false;
+    }
+    if terms.asks_others {
+        world.env.note(Fact::PlanGaveWay);
+        return true;
+    }
+
+    if terms.lacks_witness {
+        world.env.note(Fact::AbsenceUnchecked);
+        told.add(&UncheckedAbsence { place });
+    } else if world.outside.has_witness.get(&attempt) == Some(&true) {
+        let detail = format!("{attempt} goes on without a second opinion, and has no remark");
+        world
+            .oracle
+            .report(Violation::new("second opinion", detail));
+    }
+    false
+}
+
+/// Lets a plan download the feed, or a map get a planner's copy. Returns false if a map gets none.
+fn read_feed(world: &mut World, at: MachineAt, held: &Held, told: &mut Details) -> bool {
+    let attempt = held.assignment.attempt;
+    let copy = (attempt.job(), held.retries);
+    if attempt.task.kind == TaskKind::Plan
+        && let Some(worker) = world.machines[at].worker
+    {
+        world.env.note(Fact::FeedDownloaded);
+        world.machines[at].downloads.insert(copy);
+        told.add(&DownloadHolder {
+            worker: worker.0,
+            retries: held.retries,
+        });
+    }
+    if attempt.task.kind != TaskKind::Map || world.machines[at].downloads.contains(&copy) {
+        return true;
+    }
+
+    let mut sources = held.assignment.details.all::<DownloadSource>();
+    let has_copy = sources.any(|source| {
+        let mut machines = world.machines.iter().enumerate();
+        machines.any(|(there, machine)| {
+            machine.address() == source.address
+                && machine.downloads.contains(&copy)
+                && world.can_fetch(at, there)
+        })
+    });
+    if has_copy {
+        world.env.note(Fact::FeedTakenFromPlanner);
+    }
+    has_copy
+}
+
+/// Notes the job's transaction id, unless the job has committed, as `vivat_files` does.
+fn plan_append(world: &mut World, held: &Held, told: &mut Details) {
+    let job = held.assignment.attempt.job();
+    let commits = world.outside.transactions.get(&job).copied().unwrap_or(0);
+    let noted = world.outside.first_plans.get(&job).copied();
+    let is_committed = noted.map_or(held.retries > 0 && commits > 0, |noted| commits > noted);
+    if is_committed {
+        world.env.note(Fact::OwnCommitFound);
+        return;
+    }
+    let commits = *world.outside.first_plans.entry(job).or_insert(commits);
+    told.add(&LoadStart {
+        commits,
+        ledger_id: 0,
+    });
+}
+
+/// Adds the job's rows to the table, unless its transaction id has risen since its plan.
+fn commit_append(world: &mut World, held: &Held) {
+    let job = held.assignment.attempt.job();
+    let Some(known) = world.oracle.state().job(job) else {
+        return;
+    };
+    let rows = (job, known.submitted_at_ms);
+    let outside = &mut world.outside;
+    let commits = outside.transactions.get(&job).copied().unwrap_or(0);
+    let start = held.assignment.details.get::<LoadStart>();
+    let is_right = if start.is_some_and(|start| commits <= start.commits) {
+        world.env.note(Fact::TableCommitted);
+        outside.transactions.insert(job, commits + 1);
+        outside.first_plans.remove(&job);
+        outside.appended.insert(rows)
+    } else {
+        outside.appended.contains(&rows)
+    };
+    if !is_right {
+        let detail = format!("the table does not have the rows of {job} exactly once");
+        world.oracle.report(Violation::new("commit once", detail));
+    }
+}
