@@ -17,7 +17,8 @@ use crate::event::{
 use crate::evidence::Fact;
 use crate::jobs;
 use crate::leader::LEASE_MS;
-use crate::recipe::Feature;
+use crate::recipe::{Fault, Feature};
+use crate::restore;
 use crate::world::World;
 
 const CALL_TIMEOUT_MS: u64 = 1_500;
@@ -282,6 +283,11 @@ impl World {
         submission.job = Some(job);
         let (repeats, cancels) = (submission.repeats, submission.cancels);
         self.env.say(|| format!("submission {at} is {job}"));
+        // A random time seldom has a job that has not begun.
+        if self.faulty && self.recipe.has_fault(Fault::BackUpOrRestore) && self.env.dice.chance(400)
+        {
+            restore::back_up(self);
+        }
         if repeats {
             self.env.note(Fact::SubmissionRepeated);
             let delay_ms = self.env.dice.within(10..=20_000);
@@ -355,7 +361,12 @@ impl World {
         let master = self.env.dice.index(self.masters.len());
         self.env
             .after(CALL_TIMEOUT_MS, Event::OperatorTimeout { call });
-        let body = Request::Drain { worker, draining };
+        let deadline_ms = self.env.dice.below(3_000);
+        let body = Request::Drain {
+            worker,
+            draining,
+            deadline_ms: self.env.dice.chance(400).then_some(deadline_ms),
+        };
         self.env.send(Message::Request {
             call,
             from: Caller::Operator,
@@ -382,6 +393,7 @@ impl World {
     /// Submits a last job after all faults have ended.
     pub fn submit_last(&mut self) {
         let number = self.submissions.len();
-        self.add_submission(jobs::last(number), 0);
+        let spec = jobs::last(number, self.recipe.has(Feature::Appends));
+        self.add_submission(spec, 0);
     }
 }

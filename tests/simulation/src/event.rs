@@ -121,6 +121,7 @@ pub enum Request {
     Drain {
         worker: WorkerId,
         draining: bool,
+        deadline_ms: Option<u64>,
     },
     OpenDataset {
         key: String,

@@ -203,8 +203,8 @@ pub fn draw(dice: &mut Prng, number: usize, level: Level) -> JobSpec {
 
 /// Lets a job use some of the things that its run has.
 pub fn add_features(dice: &mut Prng, recipe: &Recipe, spec: &mut JobSpec) {
-    let is_plain = Nature::of(spec) == Nature::Honest && spec.steps.len() == 1;
-    if is_plain && recipe.has(Feature::Commands) && dice.chance(600) {
+    let is_plain = [Nature::Honest, Nature::Varying].contains(&Nature::of(spec));
+    if is_plain && spec.steps.len() == 1 && recipe.has(Feature::Commands) && dice.chance(600) {
         COMMAND_PROGRAM.clone_into(&mut spec.steps[0].program);
         spec.speculation = false;
         spec.attempts_max = 1;
@@ -351,8 +351,13 @@ fn move_elsewhere(spec: &mut JobSpec) {
 
 /// Returns a job whose tasks all succeed, for the time after the faults.
 #[must_use]
-pub fn last(number: usize) -> JobSpec {
-    spec(Nature::Honest, number, 3, 2)
+pub fn last(number: usize, appends: bool) -> JobSpec {
+    let mut spec = spec(Nature::Honest, number, 3, 2);
+    if appends {
+        let parameters = &mut spec.steps[0].parameters;
+        parameters.insert(APPENDS.to_owned(), String::new());
+    }
+    spec
 }
 
 fn spec(nature: Nature, number: usize, splits: u64, reducers: u64) -> JobSpec {

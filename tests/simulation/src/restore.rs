@@ -11,14 +11,21 @@ use crate::world::World;
 /// More restores would leave no time for jobs.
 const RESTORES_MAX: u64 = 2;
 
-/// Saves the first backup, or restores it.
+/// Saves a backup, unless there is one, or no job to be in it.
+pub fn back_up(world: &mut World) {
+    if world.backup.is_none() && world.oracle.state().last_job() > 0 {
+        world.backup = Some(world.oracle.clone());
+    }
+}
+
+/// Saves the backup, or restores it.
 pub fn back_up_or_restore(world: &mut World) {
+    let may_restore = world.env.evidence.count(Fact::BackupRestored) < RESTORES_MAX;
     match world.backup.clone() {
-        None if world.oracle.state().last_job() > 0 => world.backup = Some(world.oracle.clone()),
-        Some(backup) if world.env.evidence.count(Fact::BackupRestored) < RESTORES_MAX => {
-            restore(world, backup);
-        }
-        None | Some(_) => {}
+        None => back_up(world),
+        // Jobs need some time to end in between.
+        Some(backup) if may_restore && world.env.dice.chance(400) => restore(world, backup),
+        Some(_) => {}
     }
 }
 

@@ -175,8 +175,7 @@ pub fn check_may_go(world: &mut World, at: MasterAt, worker: WorkerId) {
             && machine(world, *holder).is_none_or(was_alive)
     };
 
-    let mut blocks = needed_blocks(state);
-    let last_copy = blocks
+    let last_copy = needed_blocks(state)
         .find(|(_, holders)| holders.contains(&worker) && !holders.iter().any(has_worked))
         .map(|(block, _)| format!("{worker} may go with the last copy of {block}"));
     let needs_download = |job: &&Job| {

@@ -334,10 +334,14 @@ fn to_propose(body: Request) -> (Question, Vec<Command>) {
         },
         Request::Cancel { job } => Command::CancelJob { job },
         Request::Retry { key, job } => Command::RetryJob { key, job },
-        Request::Drain { worker, draining } => Command::DrainWorker {
+        Request::Drain {
             worker,
             draining,
-            deadline_ms: None,
+            deadline_ms,
+        } => Command::DrainWorker {
+            worker,
+            draining,
+            deadline_ms,
         },
         Request::OpenDataset { key, spec } => DataCommand::OpenDataset { key, spec }.into(),
         Request::AppendBlock {

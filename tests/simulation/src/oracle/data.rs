@@ -183,7 +183,7 @@ impl Oracle {
         }
         for known in directory.iter() {
             for row in known.blocks.rows() {
-                if let Some(problem) = row_problem(known, row, disks) {
+                if let Some(problem) = row_problem(state, known, row, disks) {
                     return Some(problem);
                 }
             }
@@ -201,7 +201,7 @@ impl Oracle {
     }
 }
 
-fn row_problem(known: &Dataset, row: &BlockRow, disks: &Disks) -> Option<String> {
+fn row_problem(state: &State, known: &Dataset, row: &BlockRow, disks: &Disks) -> Option<String> {
     let id = BlockId {
         dataset: known.id,
         index: row.index,
@@ -223,7 +223,9 @@ fn row_problem(known: &Dataset, row: &BlockRow, disks: &Disks) -> Option<String>
             "S6: {id} is on {holders:?} but listed on {listed:?}"
         ));
     }
-    if !holders.is_empty() && holders.len() < wanted {
+    // A machine that takes no more copies may still have a good one.
+    let counts = |holder: &&WorkerId| state.is_registered(**holder) && !is_marked(state, **holder);
+    if !holders.is_empty() && row.workers.iter().filter(counts).count() < wanted {
         return Some(format!(
             "{id} is only on {holders:?}, wanted copies: {wanted}"
         ));
