@@ -96,6 +96,42 @@ fn half_of_the_workers_leave_amid_long_reduces_and_nothing_is_lost_or_done_again
 }
 
 #[test]
+fn worker_does_not_count_on_a_holder_that_has_just_died() {
+    let mut cluster = start(1, 2, "20s");
+    cluster.add_worker();
+    cluster.await_status("three workers", |status| status.workers_live() == 3);
+    cluster.kill_worker(0);
+    let worker = cluster.worker(1);
+    worker.terminate();
+    assert!(worker.await_end(DEADLINE).success(), "{}", worker.log());
+    let numbers = String::from_utf8(cluster.run(&["data", "cat", "numbers"])).expect("it is text");
+    assert_eq!(numbers.lines().count(), LINES);
+}
+
+#[test]
+fn command_that_must_not_be_repeated_fails_its_job_if_its_worker_must_end() {
+    let mut cluster = start(1, 1, "4s");
+    let mapper = "mapper=sh -c 'echo reporter:status:begun >&2; sleep 600'";
+    let job = "submit exec vivat://numbers --max-attempts 1 --speculation off --reducers 1 \
+        --output vivat://out -p reducer=cat -p";
+    let args: Vec<&str> = job.split(' ').chain([mapper]).collect();
+    let id = cluster.submit_line(&args);
+    cluster.await_job(&id, "its command", |job| {
+        job.0.to_string().contains("\"begun")
+    });
+    cluster.add_worker();
+    cluster.worker(0).terminate();
+
+    let ended = cluster.vivat(&["job", "wait", &id]);
+    let text = describe(&ended);
+    assert_eq!(ended.status.code(), Some(1), "{text}");
+    assert!(
+        text.contains("--max-attempts 1 forbids a second run"),
+        "{text}"
+    );
+}
+
+#[test]
 fn worker_whose_blocks_nobody_can_take_exits_at_its_deadline_and_says_what_is_left() {
     let mut cluster = start(1, 1, "2s");
     let worker = cluster.worker(0);

@@ -89,6 +89,7 @@ mod questions;
 mod reading;
 mod released;
 mod remembered_masters;
+mod restores;
 mod retries;
 mod roles;
 mod secrets;

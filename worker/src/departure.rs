@@ -98,13 +98,14 @@ impl Progress {
         if std::mem::replace(&mut self.is_logged, true) {
             return;
         }
-        match self.answer {
+        match &self.answer {
             None => tracing::warn!("cannot leave yet: no leader answers"),
             Some(answer) if answer.is_unsupported => {
                 tracing::warn!("cannot leave when idle until all masters are upgraded");
             }
-            Some(answer) if drop_delay(&answer).is_some() => {}
-            Some(answer) if is_unneeded(&answer) => {
+            Some(answer) if drop_delay(answer).is_some() => {}
+            // Newer masters count such blocks, and give a reason.
+            Some(answer) if is_unneeded(answer) => {
                 tracing::info!("cannot leave yet: other holders of its blocks are silent");
             }
             Some(answer) if answer.attempts_held > 0 => {
@@ -117,6 +118,7 @@ impl Progress {
                 blocks = answer.blocks_only_here,
                 segments = answer.segments_needed,
                 uploads = answer.uploads,
+                reason = answer.reason,
                 "cannot leave yet: no other worker has taken over its data"
             ),
         }
@@ -130,6 +132,7 @@ fn is_unneeded(answer: &v1::LeaveClusterResponse) -> bool {
         && answer.blocks_only_here == 0
         && answer.segments_needed == 0
         && answer.uploads == 0
+        && !answer.has_download
 }
 
 /// Returns how long an answer must stay the same before dispensable blocks are given up. `None` if
@@ -202,7 +205,8 @@ impl Departure {
             let is_idle = idle_since.elapsed() >= idle;
             let is_stalled = progress
                 .answer
-                .is_some_and(|answer| answer.is_draining && drop_delay(&answer).is_none())
+                .as_ref()
+                .is_some_and(|answer| answer.is_draining && drop_delay(answer).is_none())
                 && progress.since.elapsed() >= STALL_MAX;
             if is_idle && !is_stalled {
                 let may_drop = progress.may_drop();
@@ -227,10 +231,11 @@ impl Departure {
     async fn stay(&self, progress: &mut Progress) -> Option<DepartureEnd> {
         while self.asking_epoch().is_some() {
             let answer = self.ask(LeaveMode::Stay, None, false).await;
+            let is_answered = answer.is_some();
             if let Some(end) = self.record(progress, answer) {
                 return Some(end);
             }
-            if answer.is_some() {
+            if is_answered {
                 self.leaving.send_replace(None);
             }
             sleep(POLL_INTERVAL).await;
@@ -252,8 +257,8 @@ impl Departure {
         progress: &mut Progress,
         answer: Option<v1::LeaveClusterResponse>,
     ) -> Option<DepartureEnd> {
-        if answer.is_some_and(|answer| answer.has_left) {
-            if let Some(last) = progress.answer
+        if answer.as_ref().is_some_and(|answer| answer.has_left) {
+            if let Some(last) = &progress.answer
                 && last.dispensable_blocks > 0
             {
                 tracing::info!(
@@ -271,7 +276,7 @@ impl Departure {
         if unchanged >= SLOW_POLL_INTERVAL {
             progress.explain();
         }
-        let gives_up = answer.is_none()
+        let gives_up = progress.answer.is_none()
             && unchanged >= SILENCE_MAX
             && !self.is_busy()
             && self.dir.jobs().is_empty()

@@ -37,6 +37,8 @@ use crate::start_error::StartError;
 /// How long a shutdown waits for tasks, and then again for threads, after the grace period. On a
 /// machine with few cores, the slots' threads are the slowest to stop.
 const END_DEADLINE: Duration = Duration::from_secs(3);
+/// How long a shutdown waits for the answer to the reports of the commands that it has stopped.
+const LAST_REPORT_DEADLINE: Duration = Duration::from_secs(1);
 /// `1 / END_SHARE` of the time to leave is for the shutdown at its end.
 const END_SHARE: u32 = 10;
 /// The directory of blocks, below the worker's directory.
@@ -263,7 +265,7 @@ impl WorkerHandle {
     }
 
     /// Hands what only this worker has to others, and then shuts it down. Its attempts get half of
-    /// the time. Returns after `within` at the latest, whatever is left.
+    /// the time, and those that must not be repeated three quarters. Returns after `within` at the latest, whatever is left.
     pub async fn leave(self, within: Duration) {
         let (leader, registered) = (self.leader.clone(), self.registered.clone());
         self.end_after(leave(&leader, &registered, handover_time(within)), within)
@@ -273,7 +275,15 @@ impl WorkerHandle {
     async fn end_after(self, handover: impl Future<Output = ()>, within: Duration) {
         let leaving = async {
             self.attempts.change(Held::close);
-            handover.await;
+            let ending = async {
+                tokio::time::sleep(handover_time(within) / 4 * 3).await;
+                self.attempts.change(Held::fail_unrepeatable);
+                std::future::pending().await
+            };
+            tokio::select! {
+                () = handover => {}
+                () = ending => {}
+            }
             self.shutdown().await;
         };
         if tokio::time::timeout(within, leaving).await.is_err() {
@@ -291,6 +301,10 @@ impl WorkerHandle {
             let done = self.attempts.until(Held::is_empty);
             if tokio::time::timeout(self.grace, done).await.is_err() {
                 tracing::warn!("shutdown did not wait for all running attempts");
+            }
+            if self.attempts.change(Held::fail_unrepeatable) {
+                let reported = self.attempts.until(|held| held.reports(1).is_empty());
+                let _or_lost = tokio::time::timeout(LAST_REPORT_DEADLINE, reported).await;
             }
         }
         self.attempts.change(Held::stop_all);

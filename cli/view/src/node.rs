@@ -263,10 +263,15 @@ pub fn held(node: &NodeView) -> String {
         .filter(|(count, _)| *count > 0)
         .map(|(count, what)| format!("{count} {what}"))
         .collect();
-    if held.is_empty() {
-        "nothing".to_owned()
-    } else {
-        held.join(", ")
+    let reason = match node.worker.state {
+        WorkerState::Draining => node.worker.reason.as_str(),
+        WorkerState::Live | WorkerState::Lost | WorkerState::Stopped => "",
+    };
+    match (held.is_empty(), reason.is_empty()) {
+        (true, true) => "nothing".to_owned(),
+        (true, false) => format!("data that is needed: {reason}"),
+        (false, true) => held.join(", "),
+        (false, false) => format!("{}; {reason}", held.join(", ")),
     }
 }
 

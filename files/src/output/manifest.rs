@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{OutputIdentity, PartOutput};
 use vivat_shared::dataset::part_name;
 use vivat_shared::failed_inputs::FailedInput;
+use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -168,6 +169,12 @@ impl Manifest {
     /// Returns true if this job wrote the result.
     pub fn is_of(&self, owner: Owner) -> bool {
         self.cluster_id == owner.cluster.to_string() && self.job_id == owner.job.to_string()
+    }
+
+    /// Returns true if a job of the same cluster wrote the result, which was submitted earlier.
+    pub(super) fn is_of_earlier_job(&self, owner: Owner) -> bool {
+        let job = self.job_id.parse::<JobId>();
+        self.cluster_id == owner.cluster.to_string() && job.is_ok_and(|job| job < owner.job)
     }
 
     /// Returns the parts, in order.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind, WorkerEpoch};
 
+use crate::drain::is_revocable;
 use crate::level::Level;
 use crate::limits::{
     AGE_BEHIND_MAX_MS, AGE_BEHIND_PART, AGE_BEHIND_RUNNING_MS, FINISHED_JOBS_MAX, SPEC_BYTES_MAX,
@@ -77,6 +78,7 @@ pub fn due(state: &State, age_ms: u64) -> Duties {
         .workers()
         .filter(|worker| worker.is_registered() && worker.held() > 0)
         .filter(|worker| worker.drained_by_age_ms.is_some_and(|by| by <= age_ms))
+        .filter(|worker| worker.running.iter().any(|held| is_revocable(state, *held)))
         .map(Worker::current)
         .collect();
     let is_late = |job: &JobId| {

@@ -52,6 +52,10 @@
 //! | 5 | 0.6.0 | schedules; a job that holds up a run notifies before its end |
 //! | 5 | 0.6.0 | limits on owners' slots and stored bytes |
 //! | 5 | 0.6.0 | a worker may leave the list by itself; its name keeps its credit |
+//! | 6 | 0.7.0 | what only a worker with a bad disk has is made again |
+//! | 6 | 0.7.0 | such data is given up as soon as another worker can run its job |
+//! | 6 | 0.7.0 | downloads keep a worker; an unhealthy one takes no segments |
+//! | 6 | 0.7.0 | the deadline of a drain spares commands that must not be repeated |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!
@@ -79,12 +83,13 @@ impl Level {
     pub const V0_4: Self = Self(3);
     /// What release 0.5.0 added.
     pub const V0_5: Self = Self(4);
-
     /// What release 0.6.0 added.
     pub const V0_6: Self = Self(5);
+    /// What release 0.7.0 added.
+    pub const V0_7: Self = Self(6);
 
     /// The newest level that this program reads and writes.
-    pub const NEWEST: Self = Self::V0_6;
+    pub const NEWEST: Self = Self::V0_7;
 
     /// Returns the first level whose masters all read this reason in the log and in snapshots.
     /// Below it, clients recognise the reason by the record's text.
@@ -107,6 +112,7 @@ impl Level {
             3 => "0.4.0",
             4 => "0.5.0",
             5 => "0.6.0",
+            6 => "0.7.0",
             _ => env!("CARGO_PKG_VERSION"),
         }
     }

@@ -10,7 +10,9 @@ use vivat_shared::attempt::{
 };
 use vivat_shared::compat;
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock, ReplicatedBlock};
-use vivat_shared::details::{Details, DownloadHolder, DownloadSource, ScheduledRun, SideFilePin};
+use vivat_shared::details::{
+    Details, DownloadHolder, DownloadSource, JobOrigin, ScheduledRun, SideFilePin,
+};
 use vivat_shared::features::Feature;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{
@@ -26,7 +28,7 @@ use vivat_shared::view::JobState;
 use crate::level::Level;
 use crate::scheduler::grant_terms;
 use crate::state::{
-    Active, Dataset, DatasetOutput, Job, JobEnd, KeptTasks, Life, LogRow, Round, State,
+    Active, Dataset, DatasetOutput, Job, JobEnd, KeptTasks, Life, LogRow, Occasion, Round, State,
     StoredBroadcast,
 };
 
@@ -75,6 +77,10 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
     } else {
         Details::default()
     };
+    if matches!(kind, TaskKind::Plan | TaskKind::Commit) && state.level() >= Level::V0_5 {
+        let submitted_at_ms = job.submitted_at_ms;
+        details.add(&JobOrigin { submitted_at_ms });
+    }
     details.extend(grant_terms(state, job, attempt.task, granted.worker.worker));
     details.extend(download_sources(state, job, granted.worker.worker));
     details.extend(job.reported.planned::<SideFilePin>());
@@ -129,7 +135,7 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
 
 /// Returns the number of slots that can run a job's maps.
 fn slots_for(state: &State, job: &Job) -> u32 {
-    let workers = state.workers().filter(|worker| worker.accepts_work());
+    let workers = state.reliance().runners(Occasion::LastResort);
     workers
         .filter(|worker| worker.can_work_for(job))
         .fold(0, |sum, worker| sum.saturating_add(worker.info.slots))
@@ -305,23 +311,19 @@ fn located(state: &State, summary: BlockSummary, workers: &[WorkerId]) -> Locate
             address: worker.info.address.clone(),
         })
         .collect();
-    // Readers would wait for an unhealthy holder in vain, unless it is the only one.
-    let is_healthy = |holder: &Holder| !state.health().is_unhealthy(holder.worker);
-    if holders.iter().any(is_healthy) {
-        holders.retain(is_healthy);
+    // Readers would wait for the others in vain. But the only holder is worth a try.
+    let is_readable = |holder: &Holder| state.reliance().is_readable(holder.worker).is_ok();
+    if holders.iter().any(is_readable) {
+        holders.retain(is_readable);
     }
     LocatedBlock { summary, holders }
 }
 
-/// Counts the holders of a block that count towards the wanted replicas: those that are
-/// registered, not draining and not unhealthy.
+/// Counts the holders of a block that count towards the wanted replicas.
 #[must_use]
 pub fn lasting_holders(state: &State, workers: &[WorkerId]) -> usize {
-    workers
-        .iter()
-        .filter_map(|worker| state.worker(*worker))
-        .filter(|worker| worker.accepts_work() && !state.health().is_unhealthy(worker.id))
-        .count()
+    let lasts = |worker: &&WorkerId| state.reliance().copy_lasts(**worker).is_ok();
+    workers.iter().filter(lasts).count()
 }
 
 /// Returns true if a block has enough replicas without the one on this worker.

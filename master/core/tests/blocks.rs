@@ -120,6 +120,7 @@ fn directory_of_a_million_blocks_is_looked_through_and_stays_small() {
         free: (1..=WORKERS)
             .map(|number| (WorkerId(number), 1_000))
             .collect(),
+        ..DiskView::default()
     };
     let bounds = CopyBounds {
         copies_max: 8,

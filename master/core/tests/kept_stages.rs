@@ -213,6 +213,7 @@ fn stages_of_an_ended_job_expire_and_make_room() {
     for (free_bytes, must_go) in [(10, false), (5, true)] {
         let disks = DiskView {
             free: [1, 2].map(|worker| (WorkerId(worker), free_bytes)).into(),
+            ..DiskView::default()
         };
         assert_eq!(
             temporary::stages_beyond_room(state, &disks).contains(&JOB),

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use vivat_core::leaving::{has_left, is_collecting};
+use vivat_core::leaving::has_left;
 use vivat_core::placement::{CopyBounds, DiskView, replication};
+use vivat_core::state::Objection;
 use vivat_shared::ids::WorkerId;
 
 use crate::script::Runner;
@@ -18,12 +19,10 @@ fn run(runner: &mut Runner, lines: &str) -> String {
         .state()
         .workers()
         .map(|worker| {
-            let word = if worker.is_draining() {
-                "drains"
-            } else if is_collecting(worker) {
-                "collects"
-            } else {
-                "works"
+            let word = match runner.state().reliance().is_capacity(worker) {
+                Err(Objection::Draining) => "drains",
+                Err(Objection::Collecting) => "collects",
+                Ok(()) | Err(_) => "works",
             };
             format!("{} {word}", worker.id.0)
         })
@@ -197,6 +196,7 @@ fn finished_parts_of_a_cancelled_job_are_handed_over() {
 
     let disks = DiskView {
         free: [(WorkerId(2), 100)].into(),
+        ..DiskView::default()
     };
     let bounds = CopyBounds {
         copies_max: 1,

@@ -12,6 +12,7 @@ mod million;
 mod model;
 mod owner_slots;
 mod released;
+mod reliance;
 mod schedules;
 mod script;
 mod scripts;

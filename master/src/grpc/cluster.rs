@@ -103,10 +103,14 @@ impl ClusterService for Services {
         let (silences, disks) = (leader.silences(), leader.disks());
         let limits = leader.limits();
         let age_ms = self.raft.age_ms(leader.term());
+        let evidence = leader.evidence();
         let workers = leader
             .read_decided(|state, _| {
-                let counted = state.workers().filter(|it| !brief || it.is_draining());
-                let left = drain::left_on(state, &counted.map(|worker| worker.id).collect());
+                let draining = drain::draining(state);
+                let others = state.workers().map(|worker| worker.id);
+                let others = others.filter(|worker| !brief && !draining.contains(worker));
+                let mut holdings = drain::logged_holdings_of(state, &others.collect());
+                holdings.extend(leader.departures.ask(state, &draining, &evidence));
                 view::workers(state)
                     .into_iter()
                     .map(|mut view| {
@@ -119,14 +123,18 @@ impl ClusterService for Services {
                         view.last_heartbeat_ms = silences
                             .get(&view.worker_id)
                             .map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX));
-                        let left = left.get(&view.worker_id).copied().unwrap_or_default();
+                        let holds = holdings.get(&view.worker_id).copied().unwrap_or_default();
+                        let is_draining = draining.contains(&view.worker_id);
+                        if is_draining {
+                            view.reason = holds.reason();
+                        }
                         let disk = disks.get(&view.worker_id);
                         let limit = limits.get(&view.worker_id);
                         v1::Worker {
                             attempts_held: known.map_or(0, Worker::held),
-                            blocks_only_here: left.blocks,
-                            segments_needed: left.segments,
-                            may_go: view.state == WorkerState::Draining && left.is_nothing(),
+                            blocks_only_here: holds.blocks + holds.blocks_of_ended_jobs(),
+                            segments_needed: holds.segments,
+                            may_go: is_draining && holds.may_go(false),
                             disk_bytes: disk.map_or(0, |disk| disk.bytes),
                             disk_used_bytes: disk.map_or(0, |disk| disk.used),
                             held_by: limit.map_or("", |limit| limit.word()).to_owned(),
@@ -234,6 +242,9 @@ impl ClusterService for Services {
     ) -> Result<Response<v1::RemoveWorkerResponse>, Status> {
         let (caller, request) = opened(request)?;
         self.check_level(Level::V0_2)?;
+        if request.worker > 0 && !request.with_blocks {
+            super::leaving::check_removal(self, WorkerId(request.worker)).await?;
+        }
         let command: Command = match request.worker {
             0 => AdmissionCommand::FreeName {
                 name: request.name.parse().map_err(|_| {

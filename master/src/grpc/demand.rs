@@ -1,9 +1,10 @@
 //! `GetDemand` and `WantWorker`: how many slots the cluster could use.
 
 use tonic::Status;
-use vivat_core::leaving::is_collecting;
+use vivat_core::view::worker_state;
 use vivat_proto::v1;
 use vivat_shared::resources::Resources;
+use vivat_shared::view::WorkerState;
 
 use super::Services;
 use crate::leader::demand::slot_demand;
@@ -37,7 +38,7 @@ pub(super) fn want_worker(
     let must_wait = !services.raft.read(|state| {
         state
             .workers()
-            .any(|worker| worker.accepts_work() && !is_collecting(worker))
+            .any(|worker| worker_state(state, worker).0 == WorkerState::Live)
     });
     if must_wait {
         leader.waiting_commands.note(needs);

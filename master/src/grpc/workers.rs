@@ -364,12 +364,13 @@ impl WorkerService for Services {
         let leader = self.leader_for_worker()?;
         let (caller, request) = opened(request)?;
         let worker = self.calling_worker(&caller, request.worker)?;
-        let left = leader.leave(worker, request.deadline_ms).await;
-        let left = left.map_err(|error| self.status(error))?;
+        let holdings = leader.leave(worker, request.deadline_ms).await;
+        let holdings = holdings.map_err(|error| self.status(error))?;
         Ok(Response::new(v1::LeaveResponse {
-            attempts_held: left.attempts,
-            blocks_only_here: left.blocks,
-            segments_needed: left.segments,
+            attempts_held: holdings.attempts,
+            blocks_only_here: holdings.blocks + holdings.blocks_of_ended_jobs(),
+            segments_needed: holdings.segments,
+            reason: holdings.reason(),
         }))
     }
 }

@@ -225,11 +225,11 @@ fn workers(state: &State) -> Vec<(&'static str, u64)> {
 pub(crate) fn worker_counts(state: &State) -> [u64; 4] {
     let mut counts = [0; 4];
     for worker in state.workers() {
-        let position = match (worker.is_registered(), worker.accepts_work()) {
-            (true, true) => 0,
-            (true, false) => 1,
-            (false, _) if state.has_stopped(worker.id) => 3,
-            (false, _) => 2,
+        let position = match vivat_core::view::worker_state(state, worker).0 {
+            WorkerState::Live => 0,
+            WorkerState::Draining => 1,
+            WorkerState::Lost => 2,
+            WorkerState::Stopped => 3,
         };
         counts[position] += 1;
     }

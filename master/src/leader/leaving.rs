@@ -1,20 +1,116 @@
-//! Drains a worker that asks for it, because it is about to exit, and takes it from the list.
+//! Says what keeps a worker that wants to go, drains it, and takes it from the list.
+//!
+//! `vivat_core::drain` answers. This module gives it what only the leader knows.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use parking_lot::Mutex;
 use tokio::time::Instant;
+use vivat_core::State;
 use vivat_core::command::Command;
-use vivat_core::drain::{self, Left};
+use vivat_core::drain::{self, Departures, Holdings, LeaderKnowledge};
 use vivat_core::leaving::{self, LeaveRequest, LeaveStep};
-use vivat_core::state::Worker;
-use vivat_shared::ids::WorkerEpoch;
+use vivat_core::state::{Objection, Observed, Worker};
+use vivat_shared::ids::{WorkerEpoch, WorkerId};
 
 use super::{Leader, LeaderError};
 
 /// A repeated request moves the deadline only by more than this. Otherwise each would be an entry.
 const DEADLINE_SLACK_MS: u64 = 500;
+/// The removal of a worker waits this long for a word from the other holders of its blocks.
+const REMOVAL_WAIT: Duration = Duration::from_secs(3);
+const REMOVAL_LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The leader's soft state about the workers that want to go.
+#[derive(Debug)]
+pub(crate) struct DepartureTracker {
+    began: Instant,
+    /// Take this lock after that of the state, never before.
+    departures: Mutex<Departures>,
+}
+
+/// What the leader knows at one moment. It is collected first, because the sessions may not be
+/// locked while the state is.
+#[derive(Debug)]
+pub(crate) struct Evidence {
+    observed: Observed,
+    heard_at: BTreeMap<WorkerId, Instant>,
+    uploads: BTreeMap<WorkerId, u64>,
+}
+
+impl DepartureTracker {
+    pub(super) fn new() -> Self {
+        Self {
+            began: Instant::now(),
+            departures: Mutex::default(),
+        }
+    }
+
+    /// Returns what keeps each of these workers.
+    pub(crate) fn ask(
+        &self,
+        state: &State,
+        workers: &BTreeSet<WorkerId>,
+        evidence: &Evidence,
+    ) -> BTreeMap<WorkerId, Holdings> {
+        self.with(evidence, |departures, known| {
+            departures.ask(state, workers, known)
+        })
+    }
+
+    fn ask_one(&self, state: &State, worker: WorkerId, evidence: &Evidence) -> Holdings {
+        let mut all = self.ask(state, &BTreeSet::from([worker]), evidence);
+        all.remove(&worker).unwrap_or_default()
+    }
+
+    fn with<T>(
+        &self,
+        evidence: &Evidence,
+        work: impl FnOnce(&mut Departures, LeaderKnowledge<'_>) -> T,
+    ) -> T {
+        let in_ms = |time: Instant| {
+            let since = time.saturating_duration_since(self.began);
+            u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+        };
+        let known = LeaderKnowledge {
+            observed: &evidence.observed,
+            now_ms: in_ms(Instant::now()),
+            heard_ms: &|worker| evidence.heard_at.get(&worker).copied().map(in_ms),
+            uploads: &|worker| evidence.uploads.get(&worker).copied().unwrap_or(0),
+        };
+        work(&mut self.departures.lock(), known)
+    }
+}
 
 impl Leader {
-    /// Proposes a worker's request to leave, if that would change something. Its attempts end
-    /// within `deadline_ms`, if there is one. This sets `awaits_holders`.
+    /// Collects what the questions about departures need.
+    pub(crate) fn evidence(&self) -> Evidence {
+        let heard_at = self.sessions().heard_at();
+        Evidence {
+            observed: self.observed(),
+            heard_at,
+            uploads: self.uploads_by_worker(),
+        }
+    }
+
+    /// Keeps the questions about draining workers up to date.
+    pub(super) fn watch_departures(&self) {
+        if self.departures.departures.lock().is_empty()
+            && self.raft.read(drain::draining).is_empty()
+        {
+            return;
+        }
+        let evidence = self.evidence();
+        self.raft.read(|state| {
+            self.departures
+                .with(&evidence, |departures, known| departures.tick(state, known));
+        });
+    }
+
+    /// Proposes a worker's request to leave, if that would change something, and returns what keeps
+    /// the worker. Its attempts end within `deadline_ms`, if there is one. `datasets` are on its
+    /// disk. This sets `receives_upload` and `awaits_holders`.
     ///
     /// # Errors
     ///
@@ -23,28 +119,27 @@ impl Leader {
         &self,
         mut request: LeaveRequest,
         deadline_ms: Option<u64>,
-    ) -> Result<(), LeaderError> {
+        datasets: &[u64],
+    ) -> Result<Holdings, LeaderError> {
         let worker = request.worker;
         self.hear(worker)?;
+        self.note_held_datasets(worker.worker, datasets);
         if let Some(deadline_ms) = deadline_ms {
-            self.leave(worker, deadline_ms).await?;
+            self.drain_within(worker, deadline_ms).await?;
         }
 
-        let mut step = self.leave_step(request);
-        let is_free = step == LeaveStep::Remove;
-        let heard = self
-            .sessions()
-            .note_leaving(worker, is_free, Instant::now());
-        // Also a request that should only drain may remove the worker by the time it is applied.
-        request.awaits_holders = !is_free
-            || self
-                .raft
-                .read(|state| leaving::awaits_holders(state, worker.worker, &heard));
-        if is_free && request.awaits_holders {
-            step = self.leave_step(request);
-        }
+        let evidence = self.evidence();
+        let (holdings, step) = self.raft.read(|state| {
+            let holdings = self.departures.ask_one(state, worker.worker, &evidence);
+            request.receives_upload = holdings.uploads > 0;
+            // A request that should only drain may remove the worker by the time it is applied.
+            request.awaits_holders = !holdings.may_go(request.may_drop);
+            let known = state.worker(worker.worker);
+            let step = known.map(|known| leaving::next_step(state, known, request));
+            (holdings, step.unwrap_or(LeaveStep::Wait))
+        });
         if step == LeaveStep::Wait {
-            return Ok(());
+            return Ok(holdings);
         }
 
         // This comes first, so that the demand never sees the worker as neither live nor departed.
@@ -63,47 +158,65 @@ impl Leader {
             self.data.forget_worker(worker.worker);
             tracing::info!(worker_id = %worker.worker, "worker has left");
         }
-        Ok(())
+        Ok(holdings)
     }
 
-    fn leave_step(&self, request: LeaveRequest) -> LeaveStep {
-        self.raft.read(|state| {
-            state
-                .worker(request.worker.worker)
-                .map_or(LeaveStep::Wait, |known| {
-                    leaving::next_step(state, known, request)
-                })
-        })
-    }
-
-    /// Drains a worker, so that its attempts end within `deadline_ms`. Returns what the cluster
-    /// still needs from it.
+    /// Drains a worker, so that its attempts end within `deadline_ms`. Returns what keeps it.
     ///
     /// # Errors
     ///
     /// Returns a [`LeaderError`].
-    pub async fn leave(&self, worker: WorkerEpoch, deadline_ms: u64) -> Result<Left, LeaderError> {
+    pub async fn leave(
+        &self,
+        worker: WorkerEpoch,
+        deadline_ms: u64,
+    ) -> Result<Holdings, LeaderError> {
         self.hear(worker)?;
+        self.drain_within(worker, deadline_ms).await?;
+        self.holdings(worker.worker).await
+    }
+
+    /// Returns what would be lost with a worker that is not connected. It waits a moment for the
+    /// other holders of its blocks.
+    pub(crate) async fn holdings_of_lost(&self, worker: WorkerId) -> Result<Holdings, LeaderError> {
+        let deadline = Instant::now() + REMOVAL_WAIT;
+        loop {
+            let holdings = self.holdings(worker).await?;
+            let awaits_word = matches!(holdings.other_holder, Some((_, Objection::Silent)));
+            if !awaits_word || Instant::now() >= deadline {
+                return Ok(holdings);
+            }
+            tokio::time::sleep(REMOVAL_LOOK_INTERVAL).await;
+        }
+    }
+
+    async fn holdings(&self, worker: WorkerId) -> Result<Holdings, LeaderError> {
+        let evidence = self.evidence();
+        // A deposed leader might let the worker go although it has got new work since.
+        self.read_decided(|state, _| self.departures.ask_one(state, worker, &evidence))
+            .await
+    }
+
+    async fn drain_within(&self, worker: WorkerEpoch, deadline_ms: u64) -> Result<(), LeaderError> {
         let by_ms = self.raft.age_ms(self.term).saturating_add(deadline_ms);
         let is_soon = |known: &Worker| {
             let known_ms = known.drained_by_age_ms;
             known_ms.is_some_and(|known_ms| known_ms <= by_ms.saturating_add(DEADLINE_SLACK_MS))
         };
-        if !self
+        if self
             .raft
-            .read(|it| it.worker(worker.worker).is_some_and(is_soon))
+            .read(|state| state.worker(worker.worker).is_some_and(is_soon))
         {
-            let drain = Command::DrainWorker {
-                worker: worker.worker,
-                draining: true,
-                deadline_ms: Some(deadline_ms),
-            };
-            self.propose_one(drain).await?;
-            tracing::info!(worker_id = %worker.worker, deadline_ms, "worker leaves");
-            self.look_at_blocks();
+            return Ok(());
         }
-        // A deposed leader might let the worker go although it has got new work since.
-        self.read_decided(|state, _| drain::left(state, worker))
-            .await
+        let drain = Command::DrainWorker {
+            worker: worker.worker,
+            draining: true,
+            deadline_ms: Some(deadline_ms),
+        };
+        self.propose_one(drain).await?;
+        tracing::info!(worker_id = %worker.worker, deadline_ms, "worker leaves");
+        self.look_at_blocks();
+        Ok(())
     }
 }

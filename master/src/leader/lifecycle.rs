@@ -227,6 +227,7 @@ impl Lifecycle {
             usage: super::usage::UsageHistory::new(),
             waiting_commands: super::demand::WaitingCommands::default(),
             departed: super::demand::DepartedWorkers::default(),
+            departures: super::leaving::DepartureTracker::new(),
             schedule_clock: schedules::ScheduleClock::default(),
         });
         leader.run_part(pump.run(leader.closed.clone()));

@@ -5,12 +5,13 @@
 //! is freed here. If this loop itself runs late, the whole process may have been suspended while
 //! its workers sent heartbeats, so every lease is extended by the delay.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior};
 use vivat_core::command::{Command, Rejection, Reply};
-use vivat_shared::ids::WorkerEpoch;
+use vivat_shared::ids::{WorkerEpoch, WorkerId};
 
 use super::error::LeaderError;
 use super::{Leader, LeaderSettings};
@@ -24,6 +25,8 @@ const LATE_MIN: Duration = Duration::from_secs(1);
 const WORKERS_PER_BEAT: usize = 100;
 /// Maximum number of intervals between two heartbeats. An idle worker also pulls after ten seconds.
 const IDLE_BEATS_MAX: usize = 10;
+/// A worker is silent if its heartbeat is this many intervals late.
+const BEATS_LATE_MAX: u32 = 2;
 
 /// Watches leases until leadership closes.
 pub(super) async fn run(leader: Arc<Leader>) {
@@ -52,6 +55,13 @@ impl Leader {
             true => beats,
             false => 1,
         }
+    }
+
+    /// Returns the workers whose heartbeat is overdue, although their lease may still run.
+    pub(super) fn silent_workers(&self) -> BTreeSet<WorkerId> {
+        let sessions = self.sessions();
+        let beats = idle_beats(sessions.len()) + BEATS_LATE_MAX;
+        sessions.silent_for(Instant::now(), self.settings.heartbeat * beats)
     }
 
     fn check_leases(self: &Arc<Self>, last: Instant, now: Instant) {

@@ -56,6 +56,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use vivat_core::command::{Command, Reply};
 use vivat_core::duties::Retention;
+use vivat_core::state::{Objection, Observed, Occasion, Reliance};
 use vivat_core::{JobFiles, LivenessView, State};
 use vivat_identity::Authority;
 use vivat_shared::caller::Caller;
@@ -151,6 +152,7 @@ pub struct Leader {
     pub(crate) usage: usage::UsageHistory,
     pub(crate) waiting_commands: demand::WaitingCommands,
     departed: demand::DepartedWorkers,
+    pub(crate) departures: leaving::DepartureTracker,
     pub(crate) schedule_clock: schedules::ScheduleClock,
 }
 
@@ -419,18 +421,36 @@ impl Leader {
     /// Adds what the sessions do not know to their view: full disks, hours and stalls.
     fn with_limits(&self, liveness: LivenessView) -> LivenessView {
         self.health.complete(LivenessView {
-            resting: self.held_by(WorkerLimit::Hours),
-            full: self.held_by(WorkerLimit::FullDisk),
+            observed: self.observed_limits(),
             ..liveness
         })
     }
 
+    /// Returns the workers that are outside their hours, or full.
+    fn observed_limits(&self) -> Observed {
+        Observed::default()
+            .with(Objection::Resting, self.held_by(WorkerLimit::Hours))
+            .with(Objection::Full, self.held_by(WorkerLimit::FullDisk))
+    }
+
+    /// Returns those, and the silent ones. That costs a look at each session.
+    fn observed(&self) -> Observed {
+        let silent = self.silent_workers();
+        self.observed_limits().with(Objection::Silent, silent)
+    }
+
     /// Returns the workers that get work only from the scheduler, which knows when they must.
     fn passed_over(&self) -> BTreeSet<WorkerId> {
+        let observed = self.observed_limits();
+        // Asking about each worker would be too slow for every grant.
         let mut workers = self.held_by(WorkerLimit::FullDisk);
         self.raft.read(|state| {
-            let records = state.health().iter().map(|(worker, _)| worker);
-            workers.extend(records.filter(|worker| state.health().is_distrusted(*worker)));
+            workers.extend(state.health().iter().map(|(worker, _)| worker));
+            let reliance = Reliance::new(state, &observed);
+            workers.retain(|worker| {
+                let known = state.worker(*worker);
+                known.is_some_and(|known| reliance.would_run(known, Occasion::Extra).is_err())
+            });
         });
         workers
     }

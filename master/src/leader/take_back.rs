@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use vivat_core::State;
+use vivat_core::drain;
+use vivat_core::state::Occasion;
 use vivat_core::state::Worker;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::resources::Resources;
@@ -104,7 +106,9 @@ impl Leader {
     /// Asks draining workers for all attempts that have not started.
     pub(super) fn empty_draining(&self) {
         let draining = self.raft.read(|state| {
-            let workers = state.workers().filter(|worker| worker.is_draining());
+            let workers = state
+                .workers()
+                .filter(|worker| drain::is_draining(state, worker));
             workers.map(Worker::current).collect::<Vec<_>>()
         });
         if draining.is_empty() {
@@ -201,7 +205,10 @@ fn can_move(state: &State, attempt: AttemptId, worker: WorkerId) -> bool {
             free.subtract(&needs(held.job()));
         }
     }
-    worker.accepts_work()
+    state
+        .reliance()
+        .would_run(worker, Occasion::LastResort)
+        .is_ok()
         && vivat_core::suits(worker, job, attempt.task)
         && !vivat_core::scheduler::is_doubted(job, worker.id)
         && free.covers(&wanted)

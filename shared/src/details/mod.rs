@@ -5,6 +5,7 @@
 //!
 //! `apply` calls [`Details::merge`]. So the merging and its limits change only with a new level.
 
+mod backups;
 mod commands;
 mod commits;
 mod dialect;
@@ -22,6 +23,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::backups::*;
 pub use self::commands::*;
 pub use self::commits::*;
 pub use self::dialect::*;

@@ -73,8 +73,8 @@ fn machine(world: &World, worker: WorkerId) -> Option<&Machine> {
 }
 
 /// Returns true if the log has a worker as registered and not draining.
-pub fn is_live(worker: &Worker) -> bool {
-    worker.accepts_work()
+pub fn is_live(state: &State, worker: &Worker) -> bool {
+    worker.is_registered() && !vivat_core::drain::is_draining(state, worker)
 }
 
 pub fn is_lost(state: &State, worker: WorkerId) -> bool {
@@ -106,7 +106,7 @@ fn sound_workers<'s>(world: &'s World, state: &'s State) -> impl Iterator<Item =
                 && machine.leaving.is_none()
                 && world.answers(at)
         };
-        is_live(worker)
+        is_live(state, worker)
             && status(state, worker.id).is_none()
             && world.machine_of(worker.id).is_some_and(is_sound)
     })
@@ -126,7 +126,7 @@ pub fn are_sound_machines_back(world: &World) -> bool {
         .filter(|machine| machine.faults == MachineFaults::default())
         .all(|machine| {
             let worker = machine.worker.and_then(|worker| state.worker(worker));
-            worker.is_some_and(|worker| is_live(worker) && !is_marked(state, worker.id))
+            worker.is_some_and(|worker| is_live(state, worker) && !is_marked(state, worker.id))
         })
 }
 

@@ -3,15 +3,19 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Mutex;
 
+use serde::Deserialize;
+use serde::de::value::{self, StrDeserializer};
+use vivat_core::command::Command;
 use vivat_simulation::{Evidence, Fact, describe, run};
 use vivat_testkit::seeds::{of_simulation, side_by_side};
 
 /// Number of seeds in a run. `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED`
 /// sets the first seed.
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 200;
 /// This many seeds must cover every fault at least once.
 const WHOLE_SEEDS: u64 = 5_000;
 /// One of this many seeds is run twice, up to a maximum.
@@ -23,27 +27,63 @@ const FAILURES_MAX: usize = 5;
 /// Seeds that once found a bug, and what they found.
 const REGRESSIONS: [(u64, &str); 0] = [];
 
-/// Runs seeds in parallel. Returns counts of what happened, and the failures.
-fn run_all(seeds: Range<u64>) -> (Evidence, Vec<String>) {
-    let results = Mutex::new((Evidence::default(), Vec::new()));
+/// The commands that no seed generates, and why.
+const NEVER_GENERATED: [(&str, &str); 1] = [(
+    "Admission",
+    "the simulated cluster has no identities; master/core/tests/model generates these",
+)];
+
+/// What many runs have found together.
+#[derive(Default)]
+struct Findings {
+    evidence: Evidence,
+    commands: BTreeSet<String>,
+    failures: Vec<String>,
+}
+
+/// Runs seeds in parallel.
+fn run_all(seeds: Range<u64>) -> Findings {
+    let findings = Mutex::new(Findings::default());
     side_by_side(seeds, |seed| {
         let run = run(seed, false);
-        let mut results = results.lock().unwrap();
-        results.0.add(&run.evidence);
+        let mut findings = findings.lock().unwrap();
+        findings.evidence.add(&run.evidence);
+        findings.commands.extend(run.commands);
         let failure = run.violation.map(|violation| describe(seed, &violation));
-        results.1.extend(failure);
-        results.1.len() < FAILURES_MAX
+        findings.failures.extend(failure);
+        findings.failures.len() < FAILURES_MAX
     });
-    results.into_inner().unwrap()
+    findings.into_inner().unwrap()
+}
+
+/// Returns the names of all variants of [`Command`]. serde lists them when it refuses another.
+fn all_commands() -> BTreeSet<String> {
+    let refusal = Command::deserialize(StrDeserializer::<value::Error>::new("?")).unwrap_err();
+    let refusal = refusal.to_string();
+    let quoted = refusal.split('`').skip(1).step_by(2);
+    quoted.skip(1).map(str::to_owned).collect()
 }
 
 #[test]
 fn no_seed_breaks_an_invariant_or_leaves_a_job_without_an_end() {
     let seeds = of_simulation(SEEDS);
     let count = seeds.end - seeds.start;
-    let (evidence, failures) = run_all(seeds);
+    let Findings {
+        evidence,
+        commands,
+        failures,
+    } = run_all(seeds);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-    assert!(count < SEEDS || evidence.count(Fact::JobWaitedForOwnerLimit) > 0);
+    if count >= SEEDS {
+        assert!(evidence.count(Fact::JobWaitedForOwnerLimit) > 0);
+        let missing = &all_commands() - &commands;
+        let excepted = NEVER_GENERATED.map(|(name, _reason)| name.to_owned());
+        assert_eq!(
+            missing,
+            excepted.into(),
+            "commands that no seed has generated"
+        );
+    }
     // A few seeds may miss a rare fault, many may not.
     if count >= WHOLE_SEEDS {
         let missing = evidence.missing();

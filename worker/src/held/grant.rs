@@ -122,6 +122,13 @@ impl Grant {
         task.kind == TaskKind::Notify || step.is_some_and(|step| has_side_effects(&self.spec, step))
     }
 
+    /// Returns true if the user has forbidden to repeat the attempt's commands.
+    pub(crate) fn runs_once(&self) -> bool {
+        self.spec.attempts_max == 1
+            && !self.attempt.task.kind.is_control()
+            && self.has_side_effects()
+    }
+
     /// Returns what the attempt needs.
     pub(crate) fn needs(&self) -> Resources {
         Resources::for_task(&self.spec, self.attempt.task)

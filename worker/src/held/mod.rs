@@ -25,7 +25,8 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use vivat_shared::attempt::{Outcome, Work};
+use vivat_shared::attempt::{AttemptFailure, Outcome, Work};
+use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::{AttemptId, BlockId, JobId};
 use vivat_shared::logs::running_log_block;
 use vivat_shared::resources::Allocation;
@@ -42,6 +43,9 @@ pub(crate) use pool::Pool;
 use rate::Rate;
 pub(crate) use slots::GIVEN_UP_PER_SLOT;
 use spare::Spare;
+
+const STOPPED_FOR_GOOD: &str = "its worker had to end while the command ran, and --max-attempts 1 \
+    forbids a second run; check what it has done, and then use `vivat job retry`";
 
 /// Number of reduces per slot that may fetch segments. Further ones count as waiting work. The
 /// number is high enough to keep the network busy while a slot reduces.
@@ -345,6 +349,27 @@ impl Held {
                 self.refuse(attempt, Outcome::Killed, Some(KillReason::Stalled));
             }
         }
+    }
+
+    /// Fails the attempts whose commands have begun and must not be repeated, because the worker is
+    /// about to end. Without a report they would count as lost, and run again. The others of their
+    /// kind can no longer begin a command. Returns true if any has failed.
+    pub(crate) fn fail_unrepeatable(&mut self) -> bool {
+        let mut unrepeatable = self.running();
+        unrepeatable.retain(|grant| grant.runs_once() && !grant.progress.abandon());
+        let failure = AttemptFailure {
+            log: None,
+            cause: FailureCause::Program {
+                detail: STOPPED_FOR_GOOD.to_owned(),
+            },
+            input: None,
+            output_tail: String::new(),
+        };
+        for grant in &unrepeatable {
+            self.drop_entry(grant.attempt);
+            self.refuse(grant.attempt, Outcome::Failed(failure.clone()), None);
+        }
+        !unrepeatable.is_empty()
     }
 
     /// Forgets everything at the end of a registration, because grants under it no longer count.

@@ -17,7 +17,7 @@ use vivat_shared::stage::ReplanReason;
 use vivat_shared::table_output::{TableOutput, explained_table};
 
 use super::mount::{note_mount, open_directory};
-use super::{output_gate, output_owner};
+use super::{job_past, output_gate, output_owner};
 use crate::attempt::{Attempt, Fault};
 
 /// Returns the Delta table of the job's last step, if it has one.
@@ -55,6 +55,7 @@ pub(crate) fn open_delta_table(attempt: &Attempt<'_>) -> Result<Option<DeltaTabl
             .inputs
             .iter()
             .any(|input| own.is_named_by(input));
+    table.past = job_past(attempt.grant);
     table.outdated_round = outdated_rounds(attempt).max();
     Ok(Some(table))
 }
@@ -75,7 +76,7 @@ pub(crate) fn inspect_table(attempt: &Attempt<'_>) -> Result<Option<Load>, Fault
     let is_retry = grant.retries > 0;
     let remembered = if is_retry { grant.details.get() } else { None };
     grant.tell(&table.check_age(remembered)?);
-    let load = table.inspect(is_retry).map_err(failed)?;
+    let load = table.inspect().map_err(failed)?;
     if load.is_committed {
         if let Some(EarlierRestore { restored }) = grant.details.get() {
             grant.tell(&PlannedRestore { restored });

@@ -10,7 +10,7 @@ pub(crate) mod mount;
 pub(crate) mod part;
 pub(crate) mod place;
 
-use vivat_files::output::{Gate, Owner, Part};
+use vivat_files::output::{Gate, JobPast, Owner, Part};
 use vivat_shared::ids::TaskKind;
 
 use crate::held::Grant;
@@ -21,6 +21,10 @@ pub(crate) fn output_owner(grant: &Grant) -> Owner {
         cluster: grant.cluster,
         job: grant.attempt.job(),
     }
+}
+
+fn job_past(grant: &Grant) -> JobPast {
+    JobPast::from_grant(&grant.details, grant.retries)
 }
 
 /// Returns what stops an attempt before a step that would do harm if it came late.

@@ -10,7 +10,7 @@ use vivat_shared::table_output::TableOutput;
 
 use super::delta::{begin_load, inspect_table};
 use super::mount::{note_mount, open_directory};
-use super::{output_gate, output_owner};
+use super::{job_past, output_gate, output_owner};
 use crate::attempt::{Attempt, Fault};
 
 /// Returns the job's output, after recording that this worker writes there. A dataset has none.
@@ -78,9 +78,28 @@ pub(crate) fn prepare_output(attempt: &Attempt<'_>) -> Result<Prepared, Fault> {
     let prepared = output
         .prepare(attempt.spec.overwrite)
         .map_err(|cause| attempt.unless_stopped(cause))?;
-    check_first_result(attempt, &prepared).inspect_err(|_| output.abandon())?;
+    check_past(attempt, &prepared)
+        .and_then(|()| check_first_result(attempt, &prepared))
+        .inspect_err(|_| output.abandon())?;
     note_mount(attempt);
     Ok(prepared)
+}
+
+/// Refuses a result of which the job cannot tell whether it should replace it. That happens only
+/// after a restore. A job that has noted a result before the backup can tell.
+fn check_past(attempt: &Attempt<'_>, prepared: &Prepared) -> Result<(), FailureCause> {
+    let grant = attempt.grant;
+    let noted = grant.details.get::<NotedResult>();
+    let has_noted = noted.is_some_and(|noted| noted.retries == grant.retries);
+    if attempt.id.task.round.step == 0
+        && !has_noted
+        && let Some(result) = &prepared.contents.result
+        && let Some(reason) = job_past(grant).doubt_about(result, output_owner(grant))
+    {
+        let place = attempt.spec.output.display(attempt.id.job());
+        return Err(FailureCause::output_conflict(&place, reason));
+    }
+    Ok(())
 }
 
 /// Refuses a result that has appeared since the job's first plan. Masters give the commit what the

@@ -49,6 +49,7 @@ pub(crate) async fn leave(
             attempts = left.attempts_held,
             blocks = left.blocks_only_here,
             segments = left.segments_needed,
+            reason = left.reason,
             "the time is over before everything is handed over"
         ),
     }

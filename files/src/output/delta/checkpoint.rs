@@ -137,7 +137,13 @@ impl DeltaTable {
     /// The table may have forgotten that the job has committed.
     pub fn check_age(&self, retried: Option<FirstWrite>) -> Result<FirstWrite, FailureCause> {
         let planned_ms = clock_ms();
-        if retried.is_some_and(|first| first.planned_ms < planned_ms - JOB_AGE_MS_MAX) {
+        // A restored job may have committed at any time since it was submitted.
+        let restored_ms = self.past.submitted_at_ms.filter(|_| self.past.is_restored);
+        let mut times_ms = retried
+            .map(|first| first.planned_ms)
+            .into_iter()
+            .chain(restored_ms);
+        if times_ms.any(|time_ms| time_ms < planned_ms - JOB_AGE_MS_MAX) {
             return Err(self.protected(
                 "after seven days it no longer knows whether this job has committed: look with \
                  `describe history`, and submit the job again if it has not",

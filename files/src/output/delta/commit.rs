@@ -407,7 +407,7 @@ impl DeltaTable {
         writer: &Writer,
         commits: i64,
     ) -> io::Result<bool> {
-        let mut transactions = vec![(self.application(), commits + 1)];
+        let mut transactions = vec![(self.application(), self.past.next_transaction(commits))];
         let mut garbage = staged.rejected.clone();
         if let StagedLedger::Written(mut id, _) = staged.ledger {
             if let Some(rebased) = rebased {

@@ -33,12 +33,12 @@ pub struct Load {
 
 impl DeltaTable {
     /// Checks that the job may write the table, and reads its ledgers. It changes nothing.
-    pub fn inspect(&self, is_retry: bool) -> Result<Load, FailureCause> {
+    pub fn inspect(&self) -> Result<Load, FailureCause> {
         let failed = |error: io::Error| self.cause(&error);
         let mut log = delta_log::open(self.store.clone()).map_err(failed)?;
         let mut reads = 0;
         loop {
-            let mut load = self.inspect_log(log.as_mut(), is_retry)?;
+            let mut load = self.inspect_log(log.as_mut())?;
             reads += 1;
             match self.read_ledgers(log.as_ref()) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound && reads < READS_MAX => {}
@@ -81,7 +81,7 @@ impl DeltaTable {
         }
     }
 
-    fn inspect_log(&self, log: &mut dyn DeltaLog, is_retry: bool) -> Result<Load, FailureCause> {
+    fn inspect_log(&self, log: &mut dyn DeltaLog) -> Result<Load, FailureCause> {
         let failed = |error: io::Error| self.cause(&error);
         let version = log.refresh().map_err(|error| match error.kind() {
             io::ErrorKind::NotADirectory => self.conflict("it is a file, and a table is a folder"),
@@ -93,7 +93,16 @@ impl DeltaTable {
         let commits = log.transaction(&self.application()).map_err(failed)?;
         let commits = commits.unwrap_or(0);
         let noted = self.first_plan().map_err(failed)?;
-        let is_committed = noted.map_or(is_retry && commits > 0, |noted| commits > noted.commits);
+        let is_committed = match noted {
+            Some(noted) => commits > noted.commits,
+            None => self.past.has_committed(commits).ok_or_else(|| {
+                self.protected(
+                    "a later job with the same number has written it, because a backup was \
+                     restored twice; look with `describe history` whether this job has, too, and \
+                     submit it again if it has not",
+                )
+            })?,
+        };
 
         let definition = log.definition();
         if definition.is_some() && self.if_exists == IfExists::Refuse && !is_committed {

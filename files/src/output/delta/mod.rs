@@ -45,6 +45,7 @@ pub use self::loaded::LoadedFiles;
 pub use self::restore::RestoreRequest;
 pub use self::vacuum::{VacuumRequest, is_taken_for_leftover};
 pub(super) use self::writer::{Exclusion, RECEIPT_FOLDER};
+use super::JobPast;
 use super::directory::LocalTable;
 use super::objects::Objects;
 use super::store::Staging;
@@ -120,7 +121,7 @@ enum IfExists {
 struct FirstPlan {
     /// `None` if there was no table.
     version: Option<u64>,
-    /// The job's transaction id. It is 0, unless a restored cluster uses the job's number again.
+    /// The job's transaction id. It is 0, unless an earlier job has had the same number.
     commits: i64,
 }
 
@@ -140,6 +141,8 @@ pub struct DeltaTable {
     /// The last round whose commit found that other writers had changed what the job read.
     /// The plan after it counts as a first one again.
     pub outdated_round: Option<u32>,
+    /// What may have happened to the job before.
+    pub past: JobPast,
 }
 
 /// Where a table is.
@@ -184,6 +187,7 @@ impl DeltaTable {
             output: output.clone(),
             reads_table: false,
             outdated_round: None,
+            past: JobPast::default(),
         }
     }
 
@@ -228,7 +232,7 @@ impl DeltaTable {
         Ok(json.map(|json| serde_json::from_slice(&json)).transpose()?)
     }
 
-    /// Returns the application whose transaction id counts the commits of this job.
+    /// Returns the application whose transaction id rises when this job commits.
     fn application(&self) -> String {
         let suffix = if self.is_embedded {
             EMBEDDED_SUFFIX

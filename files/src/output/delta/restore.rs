@@ -145,7 +145,7 @@ impl Restore<'_> {
             return Err(cause);
         }
 
-        let mut transactions = vec![(table.application(), commits + 1)];
+        let mut transactions = vec![(table.application(), table.past.next_transaction(commits))];
         if let Some(ledger) = ledger {
             let id = ledger.write(table.store.as_ref()).map_err(failed)?;
             transactions.push((ledger::APPLICATION.to_owned(), id));

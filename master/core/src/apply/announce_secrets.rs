@@ -7,6 +7,7 @@ use vivat_shared::ids::WorkerEpoch;
 use vivat_shared::secrets::{ANNOUNCEMENT_BYTES_MAX, Announcement};
 
 use super::Context;
+use super::effects::lose_all_unreadable;
 use crate::command::{Rejection, Reply};
 use crate::level::Level;
 use crate::state::secrets::AnnouncedSecrets;
@@ -33,5 +34,6 @@ pub(super) fn apply(
     if let Some(known) = context.state.worker_mut(worker.worker) {
         known.secrets = AnnouncedSecrets { sequence, list };
     }
+    lose_all_unreadable(context);
     Ok(Reply::Done)
 }

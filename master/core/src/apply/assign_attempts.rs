@@ -9,7 +9,7 @@ use crate::command::{Event, Grant, Rejection, Reply};
 use crate::level::Level;
 use crate::scheduler;
 use crate::state::running_limit::GrantBudget;
-use crate::state::{Job, State, TaskState, TaskTable, Worker};
+use crate::state::{Job, Objection, Occasion, State, TaskState, TaskTable, Worker};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -34,7 +34,7 @@ fn assign(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, Rejectio
     let (now_ms, age_ms) = (context.state.now_ms, context.state.age_ms);
     let id = task.round.job;
     let local = is_local(context.state, grant);
-    let is_cut_off = context.state.health.is_cut_off(worker.worker);
+    let is_cut_off = context.state.reliance().is_readable(worker.worker) == Err(Objection::CutOff);
     let job = context.state.job_mut(id).ok_or(Rejection::UnknownJob(id))?;
     let at_ms = job.since_submission_ms(age_ms);
     let active = job.active_mut().ok_or(Rejection::JobEnded(id))?;
@@ -90,7 +90,10 @@ fn assign_notice(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, R
         && is_control_free(state, task, holder)
         && holder.may_tell_of(job)
         && (state.level() < Level::V0_5 || holder.has_secrets_to_notify(job))
-        && holder.accepts_work();
+        && state
+            .reliance()
+            .would_run(holder, Occasion::LastResort)
+            .is_ok();
     if grant.backup || !due || !takes {
         return Err(Rejection::NotGrantable(task));
     }

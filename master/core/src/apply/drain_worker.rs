@@ -5,8 +5,9 @@ use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::timeline::KillReason;
 
 use super::Context;
-use super::effects::{NoticeOutcome, end_try, revoke};
+use super::effects::{NoticeOutcome, end_try, lose_all_unreadable, revoke};
 use crate::command::{Event, Rejection, Reply};
+use crate::drain::is_revocable;
 use crate::state::Presence;
 
 pub(super) fn apply(
@@ -20,20 +21,20 @@ pub(super) fn apply(
         .state
         .worker_mut(worker)
         .ok_or(Rejection::UnknownWorker(worker))?;
-    let named = known.current();
-    match &mut known.presence {
-        Presence::Registered { draining } => {
-            *draining = wanted;
-            known.drained_by_age_ms = deadline_ms
-                .filter(|_| wanted)
-                .map(|deadline_ms| age_ms.saturating_add(deadline_ms));
-            Ok(Reply::Done)
-        }
-        Presence::Lost { .. } => Err(Rejection::StaleEpoch {
-            worker: named,
+    if !known.is_registered() {
+        return Err(Rejection::StaleEpoch {
+            worker: known.current(),
             current: None,
-        }),
+        });
     }
+    known.presence = Presence::registered(wanted);
+    known.drained_by_age_ms = deadline_ms
+        .filter(|_| wanted)
+        .map(|deadline_ms| age_ms.saturating_add(deadline_ms));
+    if !wanted {
+        lose_all_unreadable(context);
+    }
+    Ok(Reply::Done)
 }
 
 /// Revokes the attempts of a worker whose drain deadline has passed. This does not count as a
@@ -54,8 +55,7 @@ pub(super) fn revoke_attempts(
     }
     let granted: Vec<AttemptId> = known.running.iter().copied().collect();
     for attempt in granted {
-        // A granted commit can't be revoked, because only the commit can end its job.
-        if attempt.task.kind == TaskKind::Commit {
+        if !is_revocable(context.state, attempt) {
             continue;
         }
         if attempt.task.kind == TaskKind::Notify {

@@ -29,8 +29,9 @@ use super::second_opinion::doubt_absences;
 use super::skipped_records::note_skipped;
 use super::store_outage::{OutageResponse, note_outage};
 use crate::command::{Event, Rejection, Reply};
+use crate::level::Level;
 use crate::state::timeline::SpanEnd;
-use crate::state::{Active, AttemptLoss, Job, JobEnd, State, serves};
+use crate::state::{Active, AttemptLoss, Job, JobEnd, State};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -58,16 +59,27 @@ pub(super) fn apply(
     // An outcome that contradicts its task is a bug in the worker. It counts as a failure, because
     // nothing else would ever end the attempt.
     if let Err(cause) = take(context, attempt, worker, outcome, run, given_up) {
-        let failure = AttemptFailure {
-            log: None,
-            cause,
-            input: None,
-            output_tail: String::new(),
-        };
-        fail(context, attempt, worker, &failure, Charge::Usual);
+        refuse(context, attempt, worker, cause);
     }
     context.state.timeline.reported = None;
     Ok(Reply::Done)
+}
+
+/// Ends an attempt whose outcome cannot be taken.
+fn refuse(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch, cause: FailureCause) {
+    let state = &*context.state;
+    // Others cannot read the blocks that this worker has written. Neither the task nor a disk has
+    // failed: the worker has not heard yet that it should give its attempts up.
+    if state.level >= Level::V0_7 && !state.reliance().serves(worker.worker, Some(attempt.job())) {
+        return stop(context, attempt, worker, KillReason::Stalled);
+    }
+    let failure = AttemptFailure {
+        log: None,
+        cause,
+        input: None,
+        output_tail: String::new(),
+    };
+    fail(context, attempt, worker, &failure, Charge::Usual);
 }
 
 #[expect(clippy::too_many_lines, reason = "it has one arm for each outcome")]
@@ -145,7 +157,8 @@ fn take(
         Outcome::Notified => Err(contradiction("nobody was to be told")),
         Outcome::Failed(failure) => take_failure(context, attempt, worker, failure, run, given_up),
         Outcome::Killed => {
-            stop(context, attempt, worker, run);
+            let reason = run.kill_reason.unwrap_or(KillReason::WorkerStopped);
+            stop(context, attempt, worker, reason);
             Ok(())
         }
         Outcome::HandedBack => {
@@ -232,8 +245,12 @@ fn finish_map(
     if supersedes {
         reset_reduces(context, attempt.job());
     }
-    // A worker that is cut off finishes maps until it hears of that.
-    if !serves(context.state, worker.worker, Some(attempt.job())) {
+    // A worker whose data cannot be read finishes maps until it hears of that.
+    if !context
+        .state
+        .reliance()
+        .serves(worker.worker, Some(attempt.job()))
+    {
         lose_segments(context, attempt.job(), worker, false);
     }
     Ok(())
@@ -413,8 +430,7 @@ fn take_back(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch)
 
 /// Ends an attempt that was stopped while it ran. This costs no retry, but it counts as a loss, and
 /// losses are limited.
-fn stop(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch, run: &RunReport) {
-    let reason = run.kill_reason.unwrap_or(KillReason::WorkerStopped);
+fn stop(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch, reason: KillReason) {
     let idle = give_up(context, attempt, worker, Some(SpanEnd::killed(reason)));
     if let Some(job) = context.state.job_mut(attempt.job()) {
         job.counts.killed += 1;

@@ -15,7 +15,7 @@ use super::append_blocks::known_holders;
 use super::effects::{accept, close_round};
 use super::finish_attempt::{contradiction, expect_kind};
 use crate::limits::BLOCK_BYTES_MAX;
-use crate::state::{Job, State, serves};
+use crate::state::{Job, State};
 
 /// The result of a close attempt.
 #[derive(Clone, Copy)]
@@ -111,7 +111,7 @@ pub(super) fn check_blocks(
             && block
                 .workers
                 .iter()
-                .any(|worker| serves(state, *worker, Some(attempt.job())))
+                .any(|worker| state.reliance().serves(*worker, Some(attempt.job())))
     };
     if !blocks.iter().all(is_held) {
         return Err(FailureCause::Storage {

@@ -17,7 +17,7 @@ use super::Context;
 use super::effects::{Lost, charge_loss, lose_map, revoke};
 use crate::command::{Event, Rejection, Reply};
 use crate::limits::HEALTHY_PROBES_MAX;
-use crate::state::{Active, AttemptLoss, Job, State, Suspicion};
+use crate::state::{Active, AttemptLoss, Job, Occasion, State, Suspicion};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -68,8 +68,7 @@ fn has_others(state: &State, map: AttemptId, reporters: &BTreeSet<WorkerId>) -> 
     };
     let mut workers = state.workers();
     workers.any(|worker| {
-        state.may_grant_to(worker, job)
-            && !state.health.is_unhealthy(worker.id)
+        state.reliance().would_run_for(worker, job, Occasion::Later)
             && !reporters.contains(&worker.id)
     })
 }

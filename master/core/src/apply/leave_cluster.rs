@@ -5,12 +5,13 @@ use vivat_shared::caller::{Principal, Sort};
 use vivat_shared::ids::{DatasetId, JobId, WorkerEpoch, WorkerId};
 use vivat_shared::logs::job_of_log_dataset;
 
-use super::effects::{forget_worker, let_go, release_dataset};
+use super::effects::{forget_worker, let_go, lose_all_unreadable, release_dataset};
 use super::{Context, drain_worker, remove_dataset, retry_job};
 use crate::command::{Event, Rejection, Reply};
-use crate::leaving::{LeaveRequest, LeaveStep, OWN_DRAIN_DEADLINE_MS, is_dispensable, next_step};
+use crate::drain::is_dispensable;
+use crate::leaving::{LeaveRequest, LeaveStep, next_step};
 use crate::level::Level;
-use crate::state::{Dataset, Lifetime, Presence, State};
+use crate::state::{Dataset, Lifetime, OWN_DRAIN_DEADLINE_MS, Presence, State};
 
 pub(super) fn apply(context: &mut Context<'_>, request: LeaveRequest) -> Result<Reply, Rejection> {
     context.check_level(Level::V0_6)?;
@@ -21,8 +22,9 @@ pub(super) fn apply(context: &mut Context<'_>, request: LeaveRequest) -> Result<
         LeaveStep::Drain => drain_worker::apply(context, id, true, Some(OWN_DRAIN_DEADLINE_MS)),
         LeaveStep::Collect => {
             if let Some(known) = context.state.worker_mut(id) {
-                known.presence = Presence::Registered { draining: false };
+                known.presence = Presence::registered(false);
             }
+            lose_all_unreadable(context);
             Ok(Reply::Done)
         }
         LeaveStep::Resume => drain_worker::apply(context, id, false, None),

@@ -6,7 +6,7 @@ use vivat_shared::ids::{AttemptId, TaskKind, WorkerEpoch};
 use super::Context;
 use crate::command::{Event, Rejection, Reply};
 use crate::level::Level;
-use crate::state::Running;
+use crate::state::{Objection, Running};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -15,9 +15,16 @@ pub(super) fn apply(
     maps: &[AttemptId],
 ) -> Result<Reply, Rejection> {
     context.check_level(Level::V0_3)?;
-    // It may have begun to drain while it copied.
-    if !context.state.check_worker(to)?.accepts_work() {
-        let problem = format!("{} is draining, and takes no segments", to.worker);
+    // That may have changed while it copied.
+    let state = &*context.state;
+    if let Err(objection) = state.reliance().may_get_data(state.check_worker(to)?)
+        && (objection.is_final() || state.level >= Level::V0_7)
+    {
+        let problem = if objection == Objection::Draining {
+            format!("{} is draining, and takes no segments", to.worker)
+        } else {
+            format!("{} takes no segments: {objection}", to.worker)
+        };
         return Err(Rejection::NotAllowed { problem });
     }
     for &map in maps.iter().filter(|map| map.task.kind == TaskKind::Map) {

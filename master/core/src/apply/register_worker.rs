@@ -10,6 +10,7 @@ use vivat_shared::ids::{AttemptId, Epoch, WorkerEpoch, WorkerId};
 use vivat_shared::limits::{CRASHES_MAX, SLOTS_MAX};
 
 use super::Context;
+use super::effects::lose_all_unreadable;
 use super::effects::{crash_failure, end_job, expire, replan_lost_stages};
 use crate::command::{Event, Rejection, Reply, WorkerInfo, not_yours};
 use crate::limits::{WORKER_INFO_BYTES_MAX, WORKERS_LIVE_MAX};
@@ -41,7 +42,7 @@ pub(super) fn apply(
             state.last_worker += 1;
             WorkerId(state.last_worker)
         });
-    if let Some(Presence::Lost { order, .. }) = state.worker(id).map(|old| old.presence.clone()) {
+    if let Some(order) = state.worker(id).and_then(Worker::loss_order) {
         state.lost.remove(&order);
         state.stopped.remove(&id);
     }
@@ -50,7 +51,7 @@ pub(super) fn apply(
         epoch: Epoch(state.last_epoch),
         info: info.clone(),
         name,
-        presence: Presence::Registered { draining: false },
+        presence: Presence::registered(false),
         registered_age_ms: state.age_ms,
         drained_by_age_ms: None,
         running: BTreeSet::new(),
@@ -70,6 +71,7 @@ pub(super) fn apply(
     if is_only_worker {
         replan_lost_stages(context);
     }
+    lose_all_unreadable(context);
     Ok(Reply::Registered(current))
 }
 

@@ -23,7 +23,7 @@ pub(super) fn apply(
     if known.is_registered() {
         return Err(Rejection::WorkerConnected(worker));
     }
-    let blocks = drain::left(state, known.current()).blocks;
+    let blocks = drain::logged_holdings(state, worker).listed_blocks();
     if blocks > 0 && !with_blocks {
         return Err(Rejection::OnlyCopies { worker, blocks });
     }

@@ -5,6 +5,7 @@
 use vivat_shared::ids::{TaskKind, WorkerEpoch};
 
 use super::Context;
+use super::effects::lose_all_unreadable;
 use crate::command::{Event, HeldSegments, Rejection, Reply};
 use crate::state::{Job, Round};
 
@@ -20,6 +21,7 @@ pub(super) fn apply(
         }
         restore_kept(context, worker, segments);
     }
+    lose_all_unreadable(context);
     Ok(Reply::Done)
 }
 

@@ -1,10 +1,12 @@
 //! `SeatCommand`: changes which masters the cluster should have, and starts a restored backup.
 
+use vivat_shared::details::RestoredJob;
 use vivat_shared::ids::{Seat, WorkerEpoch};
 
 use super::Context;
 use super::effects::expire;
 use crate::command::{Rejection, Reply, SeatChange, SeatCommand};
+use crate::level::Level;
 use crate::limits::{ADDRESS_BYTES_MAX, NUMBERS_SKIPPED, SEATS_CHANGING_MAX};
 use crate::state::Worker;
 
@@ -68,6 +70,15 @@ fn begin_anew(context: &mut Context<'_>) {
     state.last_job += NUMBERS_SKIPPED;
     state.last_epoch += NUMBERS_SKIPPED;
     state.directory.skip(NUMBERS_SKIPPED);
+    // These jobs may have committed since the backup.
+    if state.level >= Level::V0_5 {
+        for id in state.active.clone() {
+            let retries = state.job(id).map_or(0, |job| job.retries);
+            if let Some(reported) = state.reported_mut(id) {
+                reported.lasting.add(&RestoredJob { retries });
+            }
+        }
+    }
     state.seats.clear();
     state.schedules.note_restore();
 }

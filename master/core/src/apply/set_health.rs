@@ -1,18 +1,18 @@
 //! `SetHealth`: records what is wrong with a worker, or that nothing is.
 //!
 //! The worker keeps its epoch and its attempts: only it knows which of them may be stopped, so the
-//! leader asks it for them. But what only an unreachable worker has is made again at once.
+//! leader asks it for them. But if its data cannot be read, what only it has is made again at once.
 
 use vivat_shared::health::Health;
-use vivat_shared::ids::{JobId, WorkerEpoch};
+use vivat_shared::ids::WorkerEpoch;
 use vivat_shared::shown::shorten;
 
 use super::Context;
-use super::effects::{lose_outputs, lose_segments, replan_lost_stages};
+use super::effects::{lose_all_unreadable, lose_unreadable};
 use crate::command::{Rejection, Reply};
 use crate::level::Level;
 use crate::limits::REASON_BYTES_MAX;
-use crate::state::serves;
+use crate::state::Objection;
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -29,17 +29,10 @@ pub(super) fn apply(
         shorten(&mut health.reason, REASON_BYTES_MAX);
     }
     context.state.health.set(worker.worker, health);
-    if !context.state.health.is_cut_off(worker.worker) {
-        return Ok(Reply::Done);
+    if context.state.level >= Level::V0_7 {
+        lose_all_unreadable(context);
+    } else if context.state.reliance().is_readable(worker.worker) == Err(Objection::CutOff) {
+        lose_unreadable(context, worker);
     }
-
-    let jobs: Vec<JobId> = context.state.active.iter().copied().collect();
-    for job in jobs {
-        if !serves(context.state, worker.worker, Some(job)) {
-            lose_outputs(context, job, worker, None);
-            lose_segments(context, job, worker, false);
-        }
-    }
-    replan_lost_stages(context);
     Ok(Reply::Done)
 }

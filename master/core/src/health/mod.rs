@@ -260,7 +260,7 @@ impl Watch {
         }
 
         let links = Links::new(&self.workers, self.speed);
-        let unhealthy = |worker: &&Worker| state.health().is_unhealthy(worker.id);
+        let unhealthy = |worker: &&Worker| has_status(state, worker.id, HealthStatus::Unhealthy);
         let registered = state.workers().filter(|worker| worker.is_registered());
         let mut round = Judgement {
             state,
@@ -297,6 +297,12 @@ impl Watch {
     }
 }
 
+/// Returns true if the last verdict on a worker has this status.
+fn has_status(state: &State, worker: WorkerId, status: HealthStatus) -> bool {
+    let verdict = state.health().get(worker);
+    verdict.is_some_and(|health| health.status == status)
+}
+
 /// One pass over all workers.
 struct Judgement<'a> {
     state: &'a State,
@@ -312,7 +318,7 @@ impl Judgement<'_> {
     /// Returns the record that a worker should have now.
     fn decide(&mut self, worker: WorkerId, seen: &mut Seen) -> Option<Health> {
         let current = self.state.health().get(worker);
-        if !self.state.health().is_on_trial(worker) {
+        if !has_status(self.state, worker, HealthStatus::OnTrial) {
             seen.trial = None;
         }
         if let Some(finding) = self.find_grave(worker, seen) {
@@ -403,7 +409,7 @@ impl Judgement<'_> {
 
     /// Returns the record for a worker with grave evidence against it.
     fn exclude(&mut self, worker: WorkerId, seen: &mut Seen, mut finding: Finding) -> Health {
-        if self.state.health().is_unhealthy(worker) {
+        if has_status(self.state, worker, HealthStatus::Unhealthy) {
             return finding.with_status(HealthStatus::Unhealthy, self.now_ms);
         }
         if finding.cause != HealthCause::Disk && self.exclusions_left == 0 {

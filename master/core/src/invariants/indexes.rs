@@ -8,7 +8,7 @@ use vivat_shared::features::Feature;
 use vivat_shared::ids::JobId;
 
 use super::{Violation, ensure};
-use crate::state::{Job, Notice, Owners, Presence, State};
+use crate::state::{Job, Notice, Owners, State};
 
 pub(super) fn check(state: &State) -> Vec<Violation> {
     check_jobs(state)
@@ -67,10 +67,7 @@ fn check_workers(state: &State) -> Vec<Violation> {
         .collect::<BTreeMap<Arc<str>, _>>();
     let lost = state
         .workers()
-        .filter_map(|worker| match worker.presence {
-            Presence::Registered { .. } => None,
-            Presence::Lost { order, .. } => Some((order, worker.id)),
-        })
+        .filter_map(|worker| Some((worker.loss_order()?, worker.id)))
         .collect::<BTreeMap<_, _>>();
     let older: BTreeSet<_> = state
         .workers()

@@ -4,7 +4,7 @@ use vivat_shared::ids::WorkerId;
 
 use super::{Violation, ensure};
 use crate::leaving::LeaveRequest;
-use crate::state::{Job, Lifetime, State, Worker};
+use crate::state::{Job, Lifetime, State};
 
 /// Compares the states just before and just after one `LeaveCluster` of a worker.
 #[must_use]
@@ -18,7 +18,7 @@ pub fn check_leaving(before: &State, after: &State, request: LeaveRequest) -> Ve
         !holders.contains(&id)
             || holders
                 .iter()
-                .any(|holder| after.worker(*holder).is_some_and(Worker::accepts_work))
+                .any(|holder| after.reliance().copy_lasts(*holder).is_ok())
     };
     let mut violations = Vec::from_iter(ensure(known.running.is_empty(), "S27", || {
         format!("{id} has left with attempts")

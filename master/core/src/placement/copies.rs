@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{BlockId, WorkerId};
 
-use super::DiskView;
+use super::{DiskView, FailedTransfers};
+use crate::drain::is_draining;
 use crate::level::Level;
-use crate::query::output_blocks;
-use crate::state::{BlockRow, Dataset, State, Worker};
+use crate::query::{blocks_of_output, output_blocks};
+use crate::state::{BlockRow, Dataset, Objection, State, Worker};
 
 /// For each number of holders, up to this many candidate blocks are kept per copy order. Spare
 /// candidates are needed because all targets for a block may be busy.
@@ -28,6 +29,30 @@ pub struct CopyOrder {
     pub to: WorkerId,
     /// True if only draining workers have the block.
     pub is_urgent: bool,
+}
+
+impl CopyOrder {
+    /// Returns true if the leader should stop waiting for it, and choose again.
+    #[must_use]
+    pub fn is_futile(&self, state: &State, view: &DiskView) -> bool {
+        let is_readable = |holder: &WorkerId| view.reliance(state).is_readable(*holder).is_ok();
+        if view.is_bad_target(state, self.to) {
+            return true;
+        }
+        !is_readable(&self.from) && holders(state, self.block.id).iter().any(is_readable)
+    }
+}
+
+/// Returns the holders of a block, in a dataset or in an unfinished output.
+fn holders(state: &State, block: BlockId) -> &[WorkerId] {
+    let Some(dataset) = state.directory().get(block.dataset) else {
+        let mut blocks = blocks_of_output(state, block.dataset);
+        let found = blocks.find(|known| known.summary.id == block);
+        return found.map_or(&[], |known| &known.workers);
+    };
+    let position = dataset.blocks.position(block.index);
+    let row = position.and_then(|position| dataset.blocks.rows().get(position as usize));
+    row.map_or(&[], |row| &row.workers)
 }
 
 /// How much may be copied at once, with the copies that are running. A copy weighs one for each MiB
@@ -54,11 +79,18 @@ fn weight(block: BlockSummary) -> usize {
 /// A worker that can send or receive blocks.
 struct End<'a> {
     worker: &'a Worker,
-    /// False if it is draining or unhealthy. Then its replicas don't count and it gets no blocks.
     lasts: bool,
+    is_readable: bool,
+    /// The room for copies; 0 if it may get none.
     free: u64,
     incoming: usize,
     outgoing: usize,
+}
+
+impl End<'_> {
+    fn has_room(&self, bytes: u64) -> bool {
+        self.free >= bytes.max(1)
+    }
 }
 
 /// The registered workers that others reach.
@@ -70,6 +102,7 @@ struct Ends<'a> {
     buckets: Vec<Option<(WorkerId, usize)>>,
     /// Free bytes of the workers that can get a block, in ascending order.
     room: Vec<u64>,
+    failures: FailedTransfers,
 }
 
 struct Candidate<'a> {
@@ -114,7 +147,7 @@ impl<'a> Sample<'a> {
 }
 
 /// Chooses the next copies. A block needs a copy if it has a registered holder but too few lasting
-/// holders (registered and not draining). Blocks with the fewest lasting holders come first. Blocks
+/// holders. Blocks with the fewest lasting holders come first. Blocks
 /// that are being copied are skipped. A block of an unfinished output is copied only if all its
 /// holders are draining.
 ///
@@ -196,19 +229,32 @@ fn of_outputs(state: &State) -> impl Iterator<Item = Candidate<'_>> {
 
 impl<'a> Ends<'a> {
     fn new(state: &'a State, view: &DiskView) -> Self {
-        let health = state.health();
-        let is_reached = |worker: &&Worker| worker.is_registered() && !health.is_cut_off(worker.id);
+        let reliance = view.reliance(state);
+        // A late heartbeat is no reason to copy all that a worker has, unless another one is about
+        // to go and cannot wait for the end of that lease.
+        let is_urgent = state.workers().any(|worker| is_draining(state, worker));
         let mut all = Vec::new();
         let mut room = Vec::new();
-        for worker in state.workers().filter(is_reached) {
-            let lasts = worker.accepts_work() && !health.is_unhealthy(worker.id);
-            let free = view.free.get(&worker.id).copied().unwrap_or(0);
-            if lasts {
+        for worker in state.workers() {
+            let readable = reliance.is_readable(worker.id);
+            if matches!(readable, Err(Objection::Lost | Objection::CutOff)) {
+                continue;
+            }
+            let lasts = match reliance.copy_lasts(worker.id) {
+                Ok(()) => true,
+                Err(objection) => objection == Objection::Silent && !is_urgent,
+            };
+            let free = match reliance.may_get_data(worker) {
+                Ok(()) => view.free.get(&worker.id).copied().unwrap_or(0),
+                Err(_) => 0,
+            };
+            if free > 0 {
                 room.push(free);
             }
             all.push(End {
                 worker,
                 lasts,
+                is_readable: readable.is_ok(),
                 free,
                 incoming: 0,
                 outgoing: 0,
@@ -220,7 +266,12 @@ impl<'a> Ends<'a> {
         for (position, end) in all.iter().enumerate() {
             buckets[end.worker.id.0 as usize & (count - 1)] = Some((end.worker.id, position));
         }
-        Self { all, buckets, room }
+        Self {
+            all,
+            buckets,
+            room,
+            failures: view.failures.clone(),
+        }
     }
 
     fn position(&self, worker: WorkerId) -> Option<usize> {
@@ -247,11 +298,14 @@ impl<'a> Ends<'a> {
         let CopyOrder {
             block, from, to, ..
         } = *order;
+        let mut may_hang = false;
         if let Some(end) = self.of_mut(from) {
             end.outgoing += weight(block);
+            may_hang = !end.is_readable;
         }
         if let Some(end) = self.of_mut(to) {
-            end.incoming += weight(block);
+            // A copy that hangs must not keep the others from its target.
+            end.incoming += if may_hang { 0 } else { weight(block) };
             end.free = end.free.saturating_sub(block.bytes);
         }
     }
@@ -261,11 +315,13 @@ impl<'a> Ends<'a> {
         holders.iter().filter(lasts).count()
     }
 
-    /// Returns the holders that may send another block.
+    /// Returns the holders that may send another block. One whose data cannot be read is tried only
+    /// if there is no other, and for one block at a time: such a copy may hang until its deadline.
     fn sources(&self, holders: &[WorkerId], bounds: CopyBounds) -> impl Iterator<Item = &End<'a>> {
-        holders
-            .iter()
-            .filter_map(|id| self.for_worker(*id))
+        let ends = || holders.iter().filter_map(|id| self.for_worker(*id));
+        let has_readable = ends().any(|end| end.is_readable);
+        ends()
+            .filter(move |end| end.is_readable || !has_readable && end.outgoing == 0)
             .filter(move |end| end.outgoing < bounds.weight_from_one_max)
     }
 
@@ -279,17 +335,12 @@ impl<'a> Ends<'a> {
                 .filter_map(|id| self.for_worker(*id))
         };
         let roomy = self.room.len() - self.room.partition_point(|free| *free < bytes);
-        let taken = holders().filter(|end| end.lasts && end.free >= bytes);
+        let taken = holders().filter(|end| end.has_room(bytes));
         roomy > taken.count() && holders().next().is_some()
     }
 
     fn order(&mut self, candidate: &Candidate<'_>, bounds: CopyBounds) -> Option<CopyOrder> {
         let block = candidate.block;
-        let from = self
-            .sources(candidate.holders, bounds)
-            .min_by_key(|end| end.outgoing)?
-            .worker
-            .id;
         let hosts: BTreeSet<&str> = candidate
             .holders
             .iter()
@@ -297,18 +348,25 @@ impl<'a> Ends<'a> {
             .filter(|end| end.lasts)
             .map(|end| end.worker.info.host.0.as_str())
             .collect();
-        let to = self
-            .all
-            .iter()
-            .filter(|end| end.lasts && end.free >= block.bytes)
-            .filter(|end| end.incoming < bounds.weight_to_one_max)
-            .filter(|end| !candidate.holders.contains(&end.worker.id))
-            .min_by_key(|end| {
-                let same_host = hosts.contains(end.worker.info.host.0.as_str());
-                (same_host, end.incoming, Reverse(end.free))
-            })?
-            .worker
-            .id;
+        let targets = || {
+            self.all
+                .iter()
+                .filter(|end| end.has_room(block.bytes))
+                .filter(|end| end.incoming < bounds.weight_to_one_max)
+                .filter(|end| !candidate.holders.contains(&end.worker.id))
+        };
+        let (from, to) = self
+            .sources(candidate.holders, bounds)
+            .flat_map(|from| targets().map(move |to| (from, to)))
+            .min_by_key(|(from, to)| {
+                // A worker that is about to go keeps asking, so it is the likeliest to be alive.
+                let source = (from.outgoing, from.lasts);
+                let same_host = hosts.contains(to.worker.info.host.0.as_str());
+                let target = (same_host, to.incoming, Reverse(to.free));
+                let failures = self.failures.rank(from.worker.id, to.worker.id);
+                (failures, source, target)
+            })
+            .map(|(from, to)| (from.worker.id, to.worker.id))?;
         let is_urgent = self.lasting(candidate.holders) == 0;
         let order = CopyOrder {
             block,

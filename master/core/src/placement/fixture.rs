@@ -92,6 +92,7 @@ pub(crate) fn view(free: &[u64]) -> DiskView {
     let numbered = (1..).map(WorkerId).zip(free.iter().copied());
     DiskView {
         free: numbered.collect(),
+        ..DiskView::default()
     }
 }
 

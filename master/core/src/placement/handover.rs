@@ -6,6 +6,8 @@ use vivat_shared::features::Feature;
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::size_code::SizeCode;
 
+use super::DiskView;
+use crate::drain::is_draining;
 use crate::level::Level;
 use crate::scheduler::suits;
 use crate::state::{Job, Round, State, Worker};
@@ -29,23 +31,42 @@ pub struct Handover {
     pub bytes: u64,
 }
 
+impl Handover {
+    /// Returns true if the leader should stop waiting for it, and choose again.
+    #[must_use]
+    pub fn is_futile(&self, state: &State, view: &DiskView) -> bool {
+        view.is_bad_target(state, self.to.worker)
+    }
+}
+
 /// Chooses at most one handover for each draining worker that is not `busy` with one. `turn` must
-/// rise with every call: it spreads the segments, and passes over a worker that cannot take them.
+/// rise with every call: it spreads the segments.
 #[must_use]
-pub fn handovers(state: &State, busy: &BTreeSet<WorkerId>, turn: usize) -> Vec<Handover> {
+pub fn handovers(
+    state: &State,
+    view: &DiskView,
+    busy: &BTreeSet<WorkerId>,
+    turn: usize,
+) -> Vec<Handover> {
     let is_giving = |worker: &&Worker| {
-        worker.is_draining() && worker.has(Feature::Handover) && !busy.contains(&worker.id)
+        is_draining(state, worker) && worker.has(Feature::Handover) && !busy.contains(&worker.id)
     };
     let giving = state.workers().filter(is_giving);
     let giving = giving.filter(|_| state.level() >= Level::V0_3);
     let next = |(from, turn): (&Worker, usize)| {
         let mut jobs = state.active.iter().filter_map(|job| state.job(*job));
-        jobs.find_map(|job| of_job(state, job, from.current(), turn))
+        jobs.find_map(|job| of_job(state, view, job, from.current(), turn))
     };
     giving.zip(turn..).filter_map(next).collect()
 }
 
-fn of_job(state: &State, job: &Job, from: WorkerEpoch, turn: usize) -> Option<Handover> {
+fn of_job(
+    state: &State,
+    view: &DiskView,
+    job: &Job,
+    from: WorkerEpoch,
+    turn: usize,
+) -> Option<Handover> {
     let round = job.active()?.round();
     let (maps, bytes) = needed(round, from);
     let reduce = TaskId {
@@ -54,9 +75,14 @@ fn of_job(state: &State, job: &Job, from: WorkerEpoch, turn: usize) -> Option<Ha
     };
     // A worker gets only data that it would get as a reducer, too.
     let takers = state.workers().filter(|worker| {
-        worker.accepts_work() && worker.has(Feature::Handover) && suits(worker, job, reduce)
+        view.reliance(state).may_get_data(worker).is_ok()
+            && worker.has(Feature::Handover)
+            && suits(worker, job, reduce)
     });
-    let takers: Vec<&Worker> = takers.collect();
+    let mut takers: Vec<&Worker> = takers.collect();
+    let rank = |worker: &&Worker| view.failures.rank(from.worker, worker.id);
+    let best = takers.iter().map(rank).min()?;
+    takers.retain(|worker| rank(worker) == best);
     let to = takers.get(turn.checked_rem(takers.len())?)?.current();
     Some(Handover {
         from,

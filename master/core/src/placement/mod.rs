@@ -7,6 +7,7 @@
 //! too: a new leader would otherwise give them too few copies (S22).
 
 mod copies;
+mod failures;
 mod handover;
 mod report;
 mod shortages;
@@ -16,9 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_shared::ids::WorkerId;
 
-use crate::state::{State, Worker};
+use crate::state::{Objection, Observed, Reliance, State, Worker};
 
 pub use copies::{CopyBounds, CopyOrder, LARGE_COPY_WEIGHT, replication};
+pub use failures::FailedTransfers;
 pub use handover::{Handover, handovers};
 pub use report::{Report, compare_report, is_listed};
 pub use shortages::{Shortages, shortages};
@@ -28,6 +30,22 @@ pub use shortages::{Shortages, shortages};
 pub struct DiskView {
     /// Free bytes for blocks, for each worker that has reported them.
     pub free: BTreeMap<WorkerId, u64>,
+    /// The workers that are full or silent. Only copies and handovers ask that.
+    pub observed: Observed,
+    /// The copies and handovers that have failed lately.
+    pub failures: FailedTransfers,
+}
+
+impl DiskView {
+    fn reliance<'a>(&'a self, state: &'a State) -> Reliance<'a> {
+        Reliance::new(state, &self.observed)
+    }
+
+    /// Returns true if a copy or a handover to this worker should be given up.
+    fn is_bad_target(&self, state: &State, target: WorkerId) -> bool {
+        let known = state.worker(target);
+        known.is_none_or(|known| self.reliance(state).may_get_data(known).is_err())
+    }
 }
 
 /// A request for workers that can store blocks.
@@ -94,9 +112,12 @@ fn candidates<'a>(
     view: &DiskView,
     request: &PlacementRequest<'_>,
 ) -> Vec<Candidate<'a>> {
+    // The room says whether a full worker takes these blocks, and writers avoid a silent one.
+    let objection = |worker: &Worker| state.reliance().may_get_data(worker).err();
     let mut candidates: Vec<Candidate<'a>> = state
         .workers()
-        .filter(|worker| worker.accepts_work() && !request.avoid.contains(&worker.id))
+        .filter(|worker| !objection(worker).is_some_and(Objection::is_final))
+        .filter(|worker| !request.avoid.contains(&worker.id))
         .map(|worker| Candidate {
             worker,
             free: view.free.get(&worker.id).copied(),
@@ -104,7 +125,7 @@ fn candidates<'a>(
             order: 0,
         })
         .collect();
-    let is_healthy = |candidate: &Candidate<'_>| !state.health().is_unhealthy(candidate.worker.id);
+    let is_healthy = |candidate: &Candidate<'_>| objection(candidate.worker).is_none();
     if candidates.iter().any(is_healthy) {
         candidates.retain(is_healthy);
     }

@@ -121,7 +121,10 @@ fn is_surplus(state: &State, known: &Dataset, block: BlockId, worker: WorkerId) 
     let Some(row) = row(&known.blocks, block) else {
         return false;
     };
-    let lasting = |id: &WorkerId| state.worker(*id).filter(|known| known.accepts_work());
+    let lasting = |id: &WorkerId| {
+        let lasts = state.reliance().copy_lasts(*id).is_ok();
+        state.worker(*id).filter(|_| lasts)
+    };
     let host = |id: &WorkerId| lasting(id).map(|known| known.info.host.0.as_str());
     let others: BTreeSet<&str> = row
         .workers

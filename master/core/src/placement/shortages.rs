@@ -2,7 +2,7 @@
 
 use vivat_shared::ids::WorkerId;
 
-use crate::state::{BlockRow, Dataset, State, Worker};
+use crate::state::{BlockRow, Dataset, State};
 
 /// What the blocks of a dataset lack.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub struct Shortages {
     pub short_blocks: u32,
     /// Blocks without a registered holder.
     pub lost_blocks: u32,
-    /// Copies that must be made, including those that are being made. Copies on draining workers do
+    /// Copies that must be made, including those that are being made. Copies that do not last do
     /// not count, and blocks without a registered holder cannot be copied.
     pub missing_copies: u64,
     /// Size of these copies in bytes.
@@ -24,7 +24,7 @@ pub fn shortages(state: &State, dataset: &Dataset) -> Shortages {
     let wanted = usize::from(dataset.spec.replicas);
     // There may be millions of blocks but few workers, and usually no worker is lost or draining.
     let holders = || dataset.blocks.holders().keys().copied();
-    let lasts = |id: WorkerId| state.worker(id).is_some_and(Worker::accepts_work);
+    let lasts = |id: WorkerId| state.reliance().copy_lasts(id).is_ok();
     let lost: Vec<WorkerId> = holders().filter(|id| !state.is_registered(*id)).collect();
     let leaving: Vec<WorkerId> = holders().filter(|id| !lasts(*id)).collect();
     let mut found = Shortages::default();

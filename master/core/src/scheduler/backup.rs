@@ -37,7 +37,7 @@ use crate::command::Grant;
 use crate::level::Level;
 use crate::limits::{BACKUP_AGE_MIN_MS, BACKUP_MEDIANS, BACKUP_SLOTS_PERCENT};
 use crate::state::running_limit::GrantBudget;
-use crate::state::{Active, Job, Running, State, TaskTable, Worker};
+use crate::state::{Active, Job, Occasion, Running, State, TaskTable, Worker};
 
 /// A task whose attempt would end late.
 struct Straggler<'a> {
@@ -63,11 +63,10 @@ struct Candidate<'a> {
 #[must_use]
 pub fn backups(state: &State, liveness: &LivenessView, age_ms: u64) -> Vec<Grant> {
     let age_ms = age_ms.max(state.age_ms);
-    let live: Vec<&Worker> = state
-        .workers()
-        .filter(|worker| worker.accepts_work() && liveness.get(worker).is_some())
-        .filter(|worker| !liveness.full.contains(&worker.id))
-        .filter(|worker| !state.health().is_distrusted(worker.id))
+    let live: Vec<&Worker> = liveness
+        .reliance(state)
+        .runners(Occasion::Extra)
+        .filter(|worker| liveness.get(worker).is_some())
         .collect();
     let slots: u64 = live.iter().map(|worker| u64::from(worker.info.slots)).sum();
     let most = (slots * BACKUP_SLOTS_PERCENT / 100).max(1);

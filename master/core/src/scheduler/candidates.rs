@@ -16,6 +16,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::capacity::{Capacities, Rank, TaskRequest};
 use super::permission::{self, has_resources};
 use super::second_opinion::Question;
+use super::second_opinion::rests;
+use super::stalls::stalling;
 use crate::state::{Lane, Worker};
 
 /// The workers that may run the tasks of one kind of a job.
@@ -101,11 +103,22 @@ impl Candidates {
         }
 
         let is_avoided = |at: usize| want.avoided.contains(&capacities.worker(at).id);
-        let spare = self.eligible.iter().any(|&at| !is_avoided(at));
+        // A task waits neither for the hours of another worker, nor behind its stalled attempts.
+        let stalling = stalling(capacities.liveness);
+        let is_spare = |at| {
+            let worker = capacities.worker(at);
+            !is_avoided(at)
+                && !rests(capacities.state, capacities.liveness, worker)
+                && !stalling.contains(&worker.id)
+        };
+        let spare = self.eligible.iter().any(|&at| is_spare(at));
         let all = self.eligible.iter().copied();
-        let fits: Vec<usize> = all
+        let mut fits: Vec<usize> = all
             .filter(|&at| capacities.has_place(at, want) && !(spare && is_avoided(at)))
             .collect();
+        narrow(&mut fits, |at| {
+            !stalling.contains(&capacities.worker(at).id)
+        });
         let is_preferred = |at: &usize| Some(capacities.worker(*at).id) == want.preferred;
         let preferred = fits.iter().copied().find(is_preferred);
         preferred.or_else(|| by_policy(capacities, want, &fits))
@@ -135,8 +148,8 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
         .collect();
     if !doubted.is_empty() {
         narrow(&mut permitting, |at| {
-            let worker = capacities.worker(at).id;
-            !doubted.contains(&worker) && !capacities.liveness.resting.contains(&worker)
+            let worker = capacities.worker(at);
+            !doubted.contains(&worker.id) && !rests(capacities.state, capacities.liveness, worker)
         });
     }
     if !permitting.is_empty() {

@@ -15,7 +15,7 @@ use super::LivenessView;
 use super::permission::{Settings, permits_for_job, settings};
 use crate::level::Level;
 use crate::limits::EARLY_REDUCES_PER_SLOT;
-use crate::state::{Job, Lane, State, Worker};
+use crate::state::{Job, Lane, Objection, Occasion, Reliance, State, Worker};
 
 /// For each unit of a resource, a worker holds a task that runs and one that waits.
 const HELD_PER_UNIT: u64 = 2;
@@ -82,10 +82,8 @@ impl Earlier {
 }
 
 /// Returns how many tasks a worker on trial may get now: one at a time, if others take the rest.
-fn trial_tasks_left(state: &State, worker: &Worker) -> u32 {
-    let is_trusted =
-        |other: &Worker| other.accepts_work() && !state.health().is_distrusted(other.id);
-    if !state.workers().any(is_trusted) {
+fn trial_tasks_left(state: &State, reliance: Reliance<'_>, worker: &Worker) -> u32 {
+    if reliance.runners(Occasion::Extra).next().is_none() {
         return u32::MAX;
     }
     // A reduce that only fetches may be waiting for a map that must run here.
@@ -110,7 +108,8 @@ impl<'a> Capacities<'a> {
     pub(super) fn open(state: &'a State, liveness: &'a LivenessView) -> Self {
         let mut alike: BTreeMap<Settings<'a>, usize> = BTreeMap::new();
         let mut workers = Vec::new();
-        for worker in state.workers().filter(|worker| worker.accepts_work()) {
+        let reliance = liveness.reliance(state);
+        for worker in reliance.runners(Occasion::LastResort) {
             let Some(seen) = liveness.get(worker) else {
                 continue;
             };
@@ -121,17 +120,18 @@ impl<'a> Capacities<'a> {
                     .running
                     .iter()
                     .any(|attempt| attempt.task.kind == TaskKind::Plan);
-            let is_on_trial = state.health().is_on_trial(worker.id);
+            let extra = reliance.would_run(worker, Occasion::Extra);
+            let is_on_trial = extra == Err(Objection::OnTrial);
             let tasks_max = if is_on_trial {
-                trial_tasks_left(state, worker)
+                trial_tasks_left(state, reliance, worker)
             } else {
                 u32::MAX
             };
             workers.push(WorkerCapacity {
                 worker,
                 want: seen.want.min(tasks_max),
-                is_last_resort: liveness.full.contains(&worker.id)
-                    || state.health().is_unhealthy(worker.id),
+                is_last_resort: extra.is_err()
+                    && reliance.would_run(worker, Occasion::Later).is_err(),
                 is_on_trial,
                 control_free: seen.control_free && !is_planning && tasks_max > 0,
                 held: worker.held(),

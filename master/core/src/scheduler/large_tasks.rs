@@ -7,7 +7,7 @@ use vivat_shared::ids::{TaskId, TaskKind};
 
 use super::suits;
 use crate::state::running_limit::{GrantBudget, owner_slots_max};
-use crate::state::{Job, State};
+use crate::state::{Job, Occasion, State};
 
 /// Returns true if a job's next task needs several slots, and could start once enough of its
 /// owner's attempts have ended.
@@ -34,6 +34,7 @@ pub(crate) fn awaits_several_slots(state: &State, budget: &GrantBudget<'_>, job:
     wanted > budget.chosen(job, kind)
         && budget.tasks_left(job, kind) == 0
         && state
-            .workers()
-            .any(|worker| worker.accepts_work() && suits(worker, job, task))
+            .reliance()
+            .runners(Occasion::LastResort)
+            .any(|worker| suits(worker, job, task))
 }

@@ -26,14 +26,14 @@ mod short_jobs;
 mod stalls;
 mod turns;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use vivat_shared::ids::{AttemptId, Epoch, JobId, WorkerId};
 
 use crate::command::Grant;
 use crate::health::{LastReaders, StillAttempts};
-use crate::state::{Lane, State, Worker};
+use crate::state::{Lane, Observed, Reliance, State, Worker};
 pub use backup::backups;
 pub(crate) use backup::jobs_at_work;
 use grant_run::GrantRun;
@@ -51,6 +51,7 @@ pub(crate) use restoring::awaited_holder;
 pub use second_opinion::is_doubted;
 pub(crate) use second_opinion::{avoided, grant_terms};
 pub use short_jobs::{ShortJob, SpareSlot, fill_spare_slots, short_job};
+pub(crate) use stalls::holding_up;
 pub use stalls::{Rescues, rescues};
 
 /// What the leader knows about the workers.
@@ -62,11 +63,8 @@ pub struct LivenessView {
     pub attempts: BTreeMap<AttemptId, AttemptLiveness>,
     /// The cluster's age when the current leader began to watch.
     pub since_age_ms: u64,
-    /// Workers that take no work at this time of the day. Only used to explain why a job waits,
-    /// because such a worker doesn't ask for tasks.
-    pub resting: BTreeSet<WorkerId>,
-    /// Workers whose disks are full. They get only tasks that no other worker can run.
-    pub full: BTreeSet<WorkerId>,
+    /// The workers that are outside their hours, or full.
+    pub observed: Observed,
     /// When each owner last got a task.
     pub last_turns: LastTurns,
     /// The running attempts that make no progress.
@@ -145,6 +143,12 @@ impl LivenessView {
                 .collect(),
             ..Self::default()
         }
+    }
+
+    /// Returns the answers about workers that follow from a state and this view.
+    #[must_use]
+    pub fn reliance<'a>(&'a self, state: &'a State) -> Reliance<'a> {
+        Reliance::new(state, &self.observed)
     }
 
     /// Returns a worker's liveness; `None` if the view doesn't have the worker's current epoch.

@@ -8,7 +8,7 @@ use vivat_shared::task_settings::outage_wait_ms;
 use super::LivenessView;
 use crate::level::Level;
 use crate::limits::OPINION_WAIT_MS;
-use crate::state::{Active, Claim, Job, State, Worker, others_to_ask};
+use crate::state::{Active, Claim, Job, Objection, Occasion, State, Worker, others_to_ask};
 
 /// Returns the workers on which the next attempt of a task should not run.
 pub(crate) fn avoided(active: &Active, task: TaskId) -> Vec<WorkerId> {
@@ -21,6 +21,12 @@ pub(crate) fn avoided(active: &Active, task: TaskId) -> Vec<WorkerId> {
         }
     }
     workers
+}
+
+/// Returns true if a worker would give no opinion now, because it asks for no tasks.
+pub(super) fn rests(state: &State, liveness: &LivenessView, worker: &Worker) -> bool {
+    let answer = liveness.reliance(state).would_run(worker, Occasion::Now);
+    matches!(answer, Err(Objection::Resting | Objection::Collecting))
 }
 
 /// Returns true if a job avoids a worker, because that has missed something which it needs.
@@ -75,8 +81,10 @@ pub(crate) fn grant_terms(
             && !state.stopped.contains(&other.id)
             && !opinions.overruled.contains(&other.id)
     };
+    // If this worker has the task for the second time, the scheduler has asked none of the others.
+    let asks_others = has_other && opinions.has_room_for(task, worker);
     Some(GrantTerms {
-        asks_others: has_other && opinions.has_room_for(task, worker),
+        asks_others,
         known_absent: subjects(&[Claim::Absent]),
         known_failed,
         waits_for_stores: outage_wait_ms(step) > 0,
@@ -86,7 +94,7 @@ pub(crate) fn grant_terms(
         } else {
             Vec::new()
         },
-        lacks_witness: is_plan && !has_other && state.workers().any(could_look),
+        lacks_witness: is_plan && !asks_others && state.workers().any(could_look),
     })
 }
 
@@ -152,7 +160,7 @@ impl<'a> Question<'a> {
             .iter()
             .filter_map(|opinion| self.state.worker(opinion.worker));
         Drawbacks {
-            is_resting: self.liveness.resting.contains(&worker.id),
+            is_resting: rests(self.state, self.liveness, worker),
             own_opinion: opinions
                 .given_by(self.task, worker.id)
                 .map(|own| Shortfall {

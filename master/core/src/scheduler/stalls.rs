@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use vivat_shared::health::{Stillness, Wait};
+use vivat_shared::health::{HealthStatus, Stillness, Wait};
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 
 use super::LivenessView;
@@ -18,7 +18,7 @@ use super::second_opinion::avoided;
 use crate::command::Grant;
 use crate::level::Level;
 use crate::state::running_limit::GrantBudget;
-use crate::state::{Job, State, Worker};
+use crate::state::{Job, Objection, Occasion, Running, State, Worker};
 
 /// A task that was moved this often is no longer abandoned for a stall. It may be slow everywhere.
 const MOVES_MAX: usize = 3;
@@ -46,17 +46,13 @@ pub fn rescues(state: &State, liveness: &LivenessView) -> Rescues {
     let mut run = RescueRun {
         state,
         liveness,
-        stalling: still
-            .stalled()
-            .filter(|(_, _, stillness)| stillness.waits_for.is_none())
-            .map(|(_, worker, _)| worker.worker)
-            .collect(),
+        stalling: stalling(liveness),
         budget: GrantBudget::new(state),
         rescues: Rescues::default(),
     };
 
-    for (worker, _) in state.health().iter() {
-        if state.health().is_unhealthy(worker)
+    for (worker, health) in state.health().iter() {
+        if health.status == HealthStatus::Unhealthy
             && let Some(worker) = state.worker(worker)
         {
             run.empty(worker);
@@ -72,6 +68,51 @@ pub fn rescues(state: &State, liveness: &LivenessView) -> Rescues {
     run.rescues
 }
 
+/// Returns the workers that have a stalled attempt which waits for nothing.
+pub(super) fn stalling(liveness: &LivenessView) -> BTreeSet<WorkerId> {
+    let stalled = liveness.still.stalled();
+    stalled
+        .filter(|(_, _, stillness)| stillness.waits_for.is_none())
+        .map(|(_, worker, _)| worker.worker)
+        .collect()
+}
+
+/// Returns true if an attempt has not begun, and may wait for the slot of a stalled one.
+fn is_queued_behind_stall(
+    liveness: &LivenessView,
+    stalling: &BTreeSet<WorkerId>,
+    attempt: AttemptId,
+    worker: WorkerEpoch,
+) -> bool {
+    !liveness.attempts.contains_key(&attempt) && stalling.contains(&worker.worker)
+}
+
+/// Returns the workers on which a task stands still that another worker could take over. All its
+/// attempts have stalled, so none has done that yet.
+pub(crate) fn holding_up(state: &State, liveness: &LivenessView) -> BTreeSet<WorkerId> {
+    let still = &liveness.still;
+    let stalling = stalling(liveness);
+    let holds_up = |(attempt, worker, stillness): &(AttemptId, WorkerEpoch, Stillness)| {
+        let task = attempt.task;
+        let active = state.check_live(*attempt, *worker).ok();
+        let Some(table) = active.and_then(|active| active.table(task)) else {
+            return false;
+        };
+        let stands_still = |live: &Running| {
+            let number = live.number;
+            let attempt = AttemptId { task, number };
+            still.is_stalled(attempt)
+                || is_queued_behind_stall(liveness, &stalling, attempt, live.worker)
+        };
+        stillness.waits_for.is_none()
+            && !stillness.is_past_recall
+            && table.moves(task.index) < MOVES_MAX
+            && table.live(task.index).iter().all(stands_still)
+    };
+    let stalled = still.stalled().filter(holds_up);
+    stalled.map(|(_, worker, _)| worker.worker).collect()
+}
+
 struct RescueRun<'a> {
     state: &'a State,
     liveness: &'a LivenessView,
@@ -85,7 +126,7 @@ impl<'a> RescueRun<'a> {
     /// Asks an unhealthy worker for the attempts that others can run. One that still makes progress
     /// stays, unless nobody could fetch its result.
     fn empty(&mut self, worker: &Worker) {
-        let is_cut_off = self.state.health().is_cut_off(worker.id);
+        let is_cut_off = self.state.reliance().is_readable(worker.id) == Err(Objection::CutOff);
         let mut has_others = BTreeMap::new();
         for &attempt in &worker.running {
             let is_stuck = !self.liveness.attempts.contains_key(&attempt)
@@ -121,25 +162,35 @@ impl<'a> RescueRun<'a> {
             Some(_) => return None,
         }
 
+        // A worker on which the task has failed is better than none, unless it lacks what the task
+        // needs.
         let failed_on = avoided(active, task);
-        let fresh = |other: &&Worker| {
-            !failed_on.contains(&other.id)
+        let can_help = |other: &&Worker| {
+            active.opinions.given_by(task, other.id).is_none()
                 && !self.stalling.contains(&other.id)
                 && self.has_room(other, task)
         };
-        let others = self.others(job, task, worker.worker).filter(fresh);
-        let other = others.min_by_key(|other| other.held() * 100 / other.info.slots.max(1));
+        let others = self.others(job, task, worker.worker).filter(can_help);
+        let other = others.min_by_key(|other| {
+            let load = other.held() * 100 / other.info.slots.max(1);
+            (failed_on.contains(&other.id), load)
+        });
         let may_move =
             other.is_some() && !stillness.is_past_recall && table.moves(task.index) < MOVES_MAX;
 
         if let Some(beside) = table.beside(task.index, attempt.number) {
-            // Both attempts have stalled. The younger one makes room for a third.
+            // If both have stalled, the younger one makes room for a third. So does one that cannot
+            // begin.
             let first = AttemptId {
                 task,
                 number: beside.number,
             };
             if may_move && first < attempt && self.liveness.still.is_stalled(first) {
                 self.abandon(attempt, worker);
+            } else if other.is_some()
+                && is_queued_behind_stall(self.liveness, &self.stalling, first, beside.worker)
+            {
+                self.abandon(first, beside.worker);
             }
         } else if !may_back_up {
             if may_move {
@@ -166,15 +217,10 @@ impl<'a> RescueRun<'a> {
         task: TaskId,
         holder: WorkerId,
     ) -> impl Iterator<Item = &'a Worker> + use<'a> {
-        let (state, liveness) = (self.state, self.liveness);
-        state.workers().filter(move |other| {
-            other.id != holder
-                && other.accepts_work()
-                && liveness.get(other).is_some()
-                && !liveness.full.contains(&other.id)
-                && !liveness.resting.contains(&other.id)
-                && !state.health().is_unhealthy(other.id)
-                && suits(other, job, task)
+        let liveness = self.liveness;
+        let runners = liveness.reliance(self.state).runners(Occasion::Now);
+        runners.filter(move |other| {
+            other.id != holder && liveness.get(other).is_some() && suits(other, job, task)
         })
     }
 
@@ -190,9 +236,9 @@ impl<'a> RescueRun<'a> {
         if stillness.waits_for.is_some() || self.others(job, task, holder).next().is_some() {
             return None;
         }
-        self.state
-            .worker(holder)
-            .filter(|own| own.accepts_work() && self.has_room(own, task))
+        let own = self.state.worker(holder)?;
+        let would_run = self.state.reliance().would_run(own, Occasion::LastResort);
+        (would_run.is_ok() && self.has_room(own, task)).then_some(own)
     }
 
     /// Returns true if `apply` would let a worker hold this task. One run gives it one backup.

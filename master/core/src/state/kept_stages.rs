@@ -155,7 +155,7 @@ impl State {
     /// Returns true if a dataset exists, and workers serve all of its blocks.
     pub(crate) fn is_readable(&self, dataset: DatasetId) -> bool {
         self.directory.get(dataset).is_some_and(|known| {
-            let is_served = |holder: &_| super::serves(self, *holder, known.job);
+            let is_served = |holder: &_| self.reliance().serves(*holder, known.job);
             known
                 .blocks
                 .rows()

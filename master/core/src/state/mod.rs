@@ -13,7 +13,6 @@ mod column;
 pub(crate) mod credit;
 mod dataset;
 mod directory;
-mod health;
 mod history;
 mod idle;
 pub mod job;
@@ -28,6 +27,7 @@ pub(crate) mod outages;
 mod output;
 mod owner_limits;
 mod owners;
+mod reliance;
 mod repeats;
 mod reported;
 mod resume;
@@ -62,8 +62,6 @@ pub use admission::{Admission, Member, Token};
 pub use credit::Credit;
 pub use dataset::{BlockRow, BlockTable, Dataset, FileList, Lifetime, Sealed};
 pub use directory::Directory;
-pub use health::HealthRecords;
-pub(crate) use health::{Overruling, serves};
 pub use history::History;
 pub use job::{Active, Ended, Job, JobEnd, Life, Phase, StoredBroadcast};
 pub use kept_keys::{KeptKeys, KeyHash};
@@ -72,11 +70,13 @@ pub(crate) use keys::indexed_key;
 pub use logs::{LogRow, Logs};
 pub use member_keys::MemberKey;
 pub use notice::{Notice, NoticeStage};
-pub(crate) use opinions::{Claim, Opinion, Opinions, must_not_repeat, others_to_ask};
+pub(crate) use opinions::{Claim, Opinion, Opinions, must_not_repeat, others_to_ask, runs_once};
 pub use output::DatasetOutput;
 pub use owner_limits::OwnerLimits;
 pub(crate) use owners::turn_of;
 pub use owners::{Lane, Owners, Turn, Usage};
+pub use reliance::{Answer, HealthRecords, Objection, Observed, Occasion, Presence, Reliance};
+pub(crate) use reliance::{OWN_DRAIN_DEADLINE_MS, Overruling};
 pub use repeats::Repeats;
 pub use reported::Reported;
 pub use resume::{Resume, SumsBefore};
@@ -92,7 +92,7 @@ pub use tasks::{AttemptLoss, Running, TaskState, TaskTable};
 pub use throughput::Throughput;
 pub use value::{Value, Values};
 pub(crate) use value::{ValueWrite, charge};
-pub use worker::{Presence, Worker};
+pub use worker::Worker;
 
 use crate::command::{Applied, LeaderRecord, Rejection, SeatChange};
 use crate::level::Level;
@@ -342,7 +342,7 @@ impl State {
         job_of_log_dataset(dataset).is_some_and(|job| self.active.contains(&job))
     }
 
-    /// Returns true if a worker's epoch is current, so its files can be read.
+    /// Returns true if a worker's epoch is current.
     #[must_use]
     pub fn is_registered(&self, worker: WorkerId) -> bool {
         self.worker(worker).is_some_and(Worker::is_registered)

@@ -2,7 +2,26 @@
 //! confirmed or refuted it.
 //!
 //! One worker's "not found" may be a typo, or a missing mount. So the task goes to another worker.
-//! If that one fails on the same thing, the job fails. If it succeeds, the first is overruled.
+//! This table has all decisions. `apply/second_opinion.rs` makes them for a report, and
+//! `scheduler/second_opinion.rs` chooses the worker and tells it beforehand which row holds.
+//!
+//! | A worker reports | and | Then |
+//! |---|---|---|
+//! | a failure | its commands must not be repeated | the failure counts as usual |
+//! | a failure | this worker has failed on the task before | the same |
+//! | a failure | no other worker could run the task | the same; `--keep-going` tries once more |
+//! | a failure | another has failed on the same thing, and the planner need not be asked | the same |
+//! | a failure | none of these | another worker gets the task |
+//! | nothing at a place | another has found nothing there, too | the plan goes on |
+//! | nothing at a place | it is the first time, and another could look | another worker plans |
+//! | nothing at a place | it was lately wrong about that place | the plan fails |
+//! | nothing at a place | others might see it, but none has looked | it goes on with a remark |
+//! | nothing at a place | no other worker might see it | the plan goes on |
+//! | no answer from a store | no other has tried | another worker gets the task |
+//! | no answer from a store | another has failed, or there is none | the job waits |
+//! | success | others have missed what it has found | they are overruled; the job avoids them |
+//!
+//! If the scheduler finds no better worker, the first one gets the task again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +32,7 @@ use vivat_shared::files::before_glob;
 use vivat_shared::ids::{TaskId, TaskKind, WorkerId};
 use vivat_shared::run_time::RunReport;
 
-use super::{Job, State, Worker};
+use super::{Job, Occasion, State, Worker};
 use crate::limits::{DOUBTED_TASKS_MAX, OPINIONS_MAX};
 
 /// The opinions about one job. They stay empty below level 5.
@@ -131,7 +150,8 @@ impl Opinions {
     }
 }
 
-/// Returns the workers that could check what `asker` has reported about a job.
+/// Returns the workers that could check what `asker` has reported about a job, as far as the log
+/// knows. The scheduler may ask none of them, for example if they are outside their hours.
 pub(crate) fn others_to_ask<'s>(
     state: &'s State,
     job: &'s Job,
@@ -143,16 +163,19 @@ pub(crate) fn others_to_ask<'s>(
     };
     state.workers().filter(move |other| {
         other.id != asker
-            && state.may_grant_to(other, job)
-            && !state.health.is_unhealthy(other.id)
+            && state.reliance().would_run_for(other, job, Occasion::Later)
             && !is_overruled(other)
     })
 }
 
 /// Returns true if a failed attempt may have begun commands that the user has forbidden to repeat.
 pub(crate) fn must_not_repeat(job: &Job, task: TaskId, failed: &RunReport) -> bool {
+    runs_once(job, task) && failed.details.get::<NoCommandBegun>().is_none()
+}
+
+/// Returns true if a task has commands that the user has forbidden to repeat.
+pub(crate) fn runs_once(job: &Job, task: TaskId) -> bool {
     job.spec.attempts_max == 1
-        && failed.details.get::<NoCommandBegun>().is_none()
         && !task.kind.is_control()
         && job
             .current_step()

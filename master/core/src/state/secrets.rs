@@ -14,7 +14,6 @@ use vivat_shared::secrets::{self, Announcement};
 use vivat_shared::task_settings::SECRETS;
 
 use super::{Job, State, Worker};
-use crate::level::Level;
 
 /// The newest announcement of a worker's epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,13 +64,6 @@ impl Worker {
 }
 
 impl State {
-    /// Returns true if `apply` lets a worker take new tasks of a job.
-    pub(crate) fn may_grant_to(&self, worker: &Worker, job: &Job) -> bool {
-        worker.accepts_work()
-            && worker.can_read_for(job)
-            && (self.level < Level::V0_5 || worker.has_secrets_for(job))
-    }
-
     /// Returns the workers that have made an announcement, grouped by it.
     #[must_use]
     pub fn workers_by_secrets(&self) -> BTreeMap<&Arc<Announcement>, Vec<&Worker>> {

@@ -11,30 +11,12 @@ use vivat_shared::notify::Notify;
 
 use super::credit::SlotEnds;
 use super::job::Job;
+use super::reliance::Presence;
 use super::secrets::AnnouncedSecrets;
 use super::throughput::Throughput;
 use crate::command::WorkerInfo;
 use crate::level::Level;
 use crate::limits::EARLY_REDUCES_PER_SLOT;
-
-/// Whether a worker's epoch is current.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Presence {
-    /// Its epoch is current.
-    Registered {
-        /// Whether it is draining, so it gets no new work.
-        draining: bool,
-    },
-    /// Its epoch has ended.
-    Lost {
-        /// Why it was declared lost.
-        reason: String,
-        /// Its position in the order of losses.
-        order: u64,
-        /// The cluster's age when it was lost.
-        age_ms: u64,
-    },
-}
 
 /// A worker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +30,7 @@ pub struct Worker {
     /// The name of the only identity that may act as this worker; `None` in an unsecured cluster.
     pub name: Option<Name>,
     /// Whether it is registered or lost.
-    pub presence: Presence,
+    pub(crate) presence: Presence,
     /// The cluster's age when it registered.
     pub registered_age_ms: u64,
     /// The cluster's age at which a drain revokes the attempts that still run.
@@ -110,24 +92,6 @@ impl Worker {
         u32::try_from(self.running.len()).unwrap_or(u32::MAX)
     }
 
-    /// Returns true if its epoch is current.
-    #[must_use]
-    pub fn is_registered(&self) -> bool {
-        match self.presence {
-            Presence::Registered { .. } => true,
-            Presence::Lost { .. } => false,
-        }
-    }
-
-    /// Returns the cluster's age when it was lost; `None` if it is registered.
-    #[must_use]
-    pub fn lost_age_ms(&self) -> Option<u64> {
-        match self.presence {
-            Presence::Registered { .. } => None,
-            Presence::Lost { age_ms, .. } => Some(age_ms),
-        }
-    }
-
     /// Returns true if it can read what a job reads: it sees the paths that the job names, and can
     /// run multi-file tasks if the job has any.
     #[must_use]
@@ -142,12 +106,6 @@ impl Worker {
         Features::from_labels(&self.info.labels).has(feature)
     }
 
-    /// Returns true if it is registered and gets no new work.
-    #[must_use]
-    pub fn is_draining(&self) -> bool {
-        self.presence == Presence::Registered { draining: true }
-    }
-
     /// Returns true if it can send the notification about a job's end. Any worker can call a URL,
     /// but a command needs one that sees the job's paths.
     #[must_use]
@@ -155,15 +113,6 @@ impl Worker {
         match job.spec.notify {
             Some(Notify::Webhook { .. }) => true,
             Some(Notify::Command { .. }) | None => self.can_read_for(job),
-        }
-    }
-
-    /// Returns true if it may get new work.
-    #[must_use]
-    pub fn accepts_work(&self) -> bool {
-        match self.presence {
-            Presence::Registered { draining } => !draining,
-            Presence::Lost { .. } => false,
         }
     }
 }

@@ -13,11 +13,11 @@ use vivat_shared::job::HostIdentity;
 use vivat_shared::resources::{CORES, Resources, SlotDemand};
 use vivat_shared::secrets;
 
-use crate::leaving::is_collecting;
 use crate::scheduler::{
-    InputAvailability, LivenessView, has_resources, input_availability, retry_availability,
+    InputAvailability, LivenessView, has_resources, holding_up, input_availability,
+    retry_availability,
 };
-use crate::state::{Active, Job, Phase, State, StoreGate, Worker};
+use crate::state::{Active, Job, Objection, Phase, Reliance, State, StoreGate, Worker};
 
 /// Maximum number of kinds of needs in a demand. Each becomes a series of a metric.
 pub const DEMAND_ROWS_MAX: usize = 256;
@@ -74,10 +74,12 @@ pub fn slot_demand(
 
 /// Returns the workers that take new tasks.
 fn live_workers<'a>(state: &'a State, liveness: &LivenessView) -> Vec<&'a Worker> {
+    let observed = liveness.observed.clone();
+    let observed = observed.with(Objection::HoldsUp, holding_up(state, liveness));
+    let reliance = Reliance::new(state, &observed);
     state
         .workers()
-        .filter(|worker| worker.accepts_work() && !liveness.resting.contains(&worker.id))
-        .filter(|worker| !state.health().is_unhealthy(worker.id) && !is_collecting(worker))
+        .filter(|worker| reliance.is_capacity(worker).is_ok())
         .collect()
 }
 

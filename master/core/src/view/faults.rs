@@ -6,7 +6,7 @@ use vivat_shared::ids::AttemptId;
 use vivat_shared::task_settings::outage_wait_ms;
 
 use crate::scheduler::LivenessView;
-use crate::state::{Active, Job, State, StoreGate};
+use crate::state::{Active, Job, Objection, Occasion, State, StoreGate};
 
 /// Maximum number of attempts, and of workers, that an explanation names.
 const NAMED_MAX: usize = 5;
@@ -66,14 +66,23 @@ pub(super) fn explain(
         lines.push(format!("{attempt} on {worker} {still}{stays}"));
     }
 
-    let unhealthy = state.health().iter().filter(|(worker, _)| {
-        state.health().is_unhealthy(*worker)
-            && state
-                .worker(*worker)
-                .is_some_and(|worker| worker.can_work_for(job))
-    });
-    for (worker, health) in unhealthy.take(NAMED_MAX) {
-        lines.push(format!("{worker} is unhealthy: {}", health.reason));
+    let reliance = liveness.reliance(state);
+    let last_resorts = reliance
+        .runners(Occasion::LastResort)
+        .filter(|worker| worker.can_work_for(job))
+        .filter_map(|worker| {
+            Some((
+                worker.id,
+                reliance.would_run(worker, Occasion::Later).err()?,
+            ))
+        });
+    for (worker, objection) in last_resorts.take(NAMED_MAX) {
+        lines.push(match state.health().get(worker) {
+            Some(health) if objection != Objection::Full => {
+                format!("{worker} is unhealthy: {}", health.reason)
+            }
+            Some(_) | None => format!("{worker} gets only what no other can run: {objection}"),
+        });
     }
     for worker in active.opinions.overruled.iter().take(NAMED_MAX) {
         lines.push(format!(

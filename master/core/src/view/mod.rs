@@ -24,7 +24,7 @@ use vivat_shared::view::{
 };
 
 use crate::scheduler::LivenessView;
-use crate::state::{Active, Ended, Job, JobEnd, Life, Notice, Phase, Presence, State, Worker};
+use crate::state::{Active, Ended, Job, JobEnd, Life, Notice, Phase, State, Worker};
 
 pub use attempts::{AttemptReader, Step, held_ms, running};
 pub use demand::{DEMAND_ROWS_MAX, slot_demand};
@@ -243,18 +243,19 @@ pub fn workers(state: &State) -> Vec<WorkerView> {
         .collect()
 }
 
+/// Returns the state of a worker that users see, and why it is lost or has stopped.
+#[must_use]
+pub fn worker_state<'w>(state: &State, worker: &'w Worker) -> (WorkerState, &'w str) {
+    if state.has_stopped(worker.id) {
+        (WorkerState::Stopped, "it was drained")
+    } else {
+        worker.shown_state()
+    }
+}
+
 fn worker_view(state: &State, worker: &Worker) -> WorkerView {
     let health = state.health().get(worker.id).cloned();
-    let (state, reason) = match &worker.presence {
-        Presence::Registered { draining: false } if !crate::leaving::is_collecting(worker) => {
-            (WorkerState::Live, String::new())
-        }
-        Presence::Registered { .. } => (WorkerState::Draining, String::new()),
-        Presence::Lost { .. } if state.has_stopped(worker.id) => {
-            (WorkerState::Stopped, "it was drained".to_owned())
-        }
-        Presence::Lost { reason, .. } => (WorkerState::Lost, reason.clone()),
-    };
+    let (state, reason) = worker_state(state, worker);
     WorkerView {
         worker_id: worker.id,
         epoch: worker.epoch,
@@ -267,7 +268,7 @@ fn worker_view(state: &State, worker: &Worker) -> WorkerView {
         last_heartbeat_ms: None,
         score: worker.throughput.score(),
         labels: worker.info.labels.clone(),
-        reason,
+        reason: reason.to_owned(),
         health,
     }
 }

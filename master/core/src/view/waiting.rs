@@ -16,7 +16,7 @@ use crate::scheduler::{
     holders, input_availability, missing_holders, permits_for_job, retry_availability,
 };
 use crate::state::running_limit::owner_slots_max;
-use crate::state::{Active, Job, Phase, State, Worker, turn_of};
+use crate::state::{Active, Job, Objection, Occasion, Phase, Reliance, State, Worker, turn_of};
 
 /// Maximum number of off-hours workers that an explanation names.
 const RESTING_NAMED_MAX: usize = 5;
@@ -273,7 +273,9 @@ fn unmet(
 ) -> Option<WaitReason> {
     let is_live = |worker: &&Worker| liveness.get(worker).is_some();
     let sees = |worker: &&Worker| is_live(worker) && worker.can_read_for(job);
-    let works = |worker: &&Worker| sees(worker) && worker.accepts_work();
+    let reliance = liveness.reliance(state);
+    let would_run = |worker: &Worker, occasion| reliance.would_run(worker, occasion).is_ok();
+    let works = |worker: &&Worker| sees(worker) && would_run(worker, Occasion::LastResort);
     let needs = Resources::for_task(&job.spec, next);
     let has_secrets = |worker: &&Worker| works(worker) && worker.has_secrets_for(job);
     let accepts = |worker: &&Worker| has_secrets(worker) && has_resources(worker, &needs);
@@ -297,10 +299,14 @@ fn unmet(
     let any_permits = accepting().any(|worker| permits_for_job(worker, job, next));
     let eligible = |worker: &Worker| !any_permits || permits_for_job(worker, job, next);
     let avoided = avoided(active, next);
-    let is_avoided =
-        |worker: &Worker| avoided.contains(&worker.id) || state.health().is_unhealthy(worker.id);
-    let spare = accepting().any(|worker| !is_avoided(worker) && eligible(worker));
-    let open = |worker: &Worker| eligible(worker) && !(spare && is_avoided(worker));
+    let is_avoided = |worker: &Worker| avoided.contains(&worker.id);
+    let has_trusted =
+        accepting().any(|worker| eligible(worker) && would_run(worker, Occasion::Later));
+    let is_trusted =
+        |worker: &Worker| eligible(worker) && (!has_trusted || would_run(worker, Occasion::Later));
+    let spare = accepting()
+        .any(|worker| is_trusted(worker) && !is_avoided(worker) && !rests(reliance, worker));
+    let open = |worker: &Worker| is_trusted(worker) && !(spare && is_avoided(worker));
     let has_room = |seen: &WorkerLiveness| {
         if next.kind.is_control() {
             seen.control_free
@@ -317,14 +323,17 @@ fn unmet(
     if with_room().any(open) {
         return None;
     }
-    let rests = |worker: &Worker| liveness.resting.contains(&worker.id);
-    if accepting().all(|worker| rests(worker) || !open(worker)) {
+    if accepting().all(|worker| rests(reliance, worker) || !open(worker)) {
         Some(WaitReason::OutsideHours)
-    } else if with_room().any(|worker| !state.health().is_unhealthy(worker.id)) {
+    } else if with_room().any(|worker| would_run(worker, Occasion::Later)) {
         Some(WaitReason::WorkersExcluded)
     } else {
         Some(WaitReason::SlotsBusy)
     }
+}
+
+fn rests(reliance: Reliance<'_>, worker: &Worker) -> bool {
+    reliance.would_run(worker, Occasion::Now) == Err(Objection::Resting)
 }
 
 /// Keeps the workers that have a job's secrets, and says how many are left after each. A secret of
@@ -379,8 +388,11 @@ impl<'a> Funnel<'a> {
             .workers()
             .filter_map(|worker| Some((worker, liveness.get(worker)?)))
             .collect();
+        let reliance = liveness.reliance(state);
         let seeing = pass(&live, &|worker| worker.can_read_for(job));
-        let not_draining = pass(&seeing, &Worker::accepts_work);
+        let not_draining = pass(&seeing, &|worker| {
+            reliance.would_run(worker, Occasion::LastResort).is_ok()
+        });
         let needs = Resources::for_task(&job.spec, next);
         let mut with_secrets = not_draining.clone();
         let secrets = retain_with_secrets(&mut with_secrets, job);
@@ -401,7 +413,7 @@ impl<'a> Funnel<'a> {
             &permitting
         };
         let mut open = pass(eligible, &|worker| !avoided.contains(&worker.id));
-        if open.is_empty() {
+        if open.iter().all(|(worker, _)| rests(reliance, worker)) {
             open.clone_from(eligible);
         }
         let has_room = |(_, seen): &&(&Worker, WorkerLiveness)| {
@@ -412,7 +424,7 @@ impl<'a> Funnel<'a> {
             }
         };
         let resting = open.iter().map(|(worker, _)| *worker);
-        let resting = resting.filter(|worker| liveness.resting.contains(&worker.id));
+        let resting = resting.filter(|worker| rests(reliance, worker));
         let resting = resting.collect();
         let with_room = open.iter().filter(has_room).count();
         Self {

@@ -286,7 +286,10 @@ impl World {
             .workers()
             .map(|worker| (worker.id, u64::from(dice[worker.id.0 as usize % 4] % 50)))
             .collect();
-        let view = DiskView { free };
+        let view = DiskView {
+            free,
+            ..DiskView::default()
+        };
         let avoid = [WorkerId(u32::from(dice[0] % 5))].into();
         let request = PlacementRequest {
             count: usize::from(dice[1] % 6),
@@ -297,7 +300,7 @@ impl World {
             turn: u64::from(dice[3]),
         };
         for hops in placement::place(self.state(), &view, &request) {
-            let known = |hop: &WorkerId| self.state().worker(*hop).unwrap().accepts_work();
+            let known = |hop: &WorkerId| self.state().reliance().copy_lasts(*hop).is_ok();
             let mut once = hops.clone();
             once.sort_unstable();
             once.dedup();
@@ -313,7 +316,13 @@ impl World {
         assert!(orders.len() <= bounds.copies_max);
         for order in orders {
             let worker = |id| self.state().worker(id).unwrap();
-            assert!(worker(order.to).accepts_work() && worker(order.from).is_registered());
+            assert!(
+                self.state()
+                    .reliance()
+                    .may_get_data(worker(order.to))
+                    .is_ok()
+                    && worker(order.from).is_registered()
+            );
             assert!(placement::is_listed(
                 self.state(),
                 order.block.id,

@@ -13,10 +13,10 @@ use super::world::World;
 /// Compares the two ways of counting.
 pub fn check(state: &State) {
     let ids: BTreeSet<WorkerId> = state.workers().map(|worker| worker.id).collect();
-    let together = drain::left_on(state, &ids);
+    let together = drain::logged_holdings_of(state, &ids);
     assert_eq!(together.len(), ids.len());
     for worker in state.workers() {
-        let alone = drain::left(state, worker.current());
+        let alone = drain::logged_holdings(state, worker.id);
         assert_eq!(together.get(&worker.id), Some(&alone), "{}", worker.id);
     }
 }

@@ -92,12 +92,21 @@ impl World {
     /// Moves the segments that the leader would, and checks that their workers need them no more.
     pub fn hand_over(&mut self, dice: [u16; 4]) {
         let turn = usize::from(dice[0]);
-        for order in placement::handovers(self.state(), &BTreeSet::new(), turn) {
+        for order in placement::handovers(
+            self.state(),
+            &placement::DiskView::default(),
+            &BTreeSet::new(),
+            turn,
+        ) {
             let (from, to, maps) = (order.from, order.to, order.maps);
-            let left = drain::left(self.state(), from).segments - maps.len() as u64;
+            let left =
+                drain::logged_holdings(self.state(), from.worker).segments - maps.len() as u64;
             let moved = Command::MoveSegments { from, to, maps };
             assert_eq!(self.one(moved.clone()), Reply::Done);
-            assert_eq!(drain::left(self.state(), from).segments, left);
+            assert_eq!(
+                drain::logged_holdings(self.state(), from.worker).segments,
+                left
+            );
             assert_eq!(self.propose(vec![moved]).events, [], "S5");
             self.seen.insert("segments moved");
         }

@@ -2,7 +2,7 @@
 //!
 //! - `beat WORKER [disk=PROBLEM] [worker-2=FAILING_MS] [ATTEMPT=MS[:WAIT][:past]]`: a heartbeat
 //! - `judge-health`: applies what the leader would propose
-//! - `rescues`, `terms ATTEMPT`, `reason JOB`, `overruled JOB`: queries
+//! - `rescues`, `demand`, `terms ATTEMPT`, `reason JOB`, `overruled JOB`: queries
 //!
 //! Reports take `absent=PLACE,...`, `away=certain|maybe`, `answered`, `unbegun` and `stalled`.
 //! With `downloaded=BYTES`, worker 1 has pinned a side file in the first run.
@@ -12,6 +12,7 @@ use std::fmt::Write;
 use vivat_core::State;
 use vivat_core::command::{Command, Event};
 use vivat_core::health::{Checks, Watch};
+use vivat_core::view::slot_demand;
 use vivat_shared::details::{
     Absence, DownloadHolder, GrantTerms, Inputs, NoCommandBegun, OverruledWorker, SideFilePin,
     StoreAnswered, StoreOutage, WrongSetup,
@@ -116,6 +117,12 @@ impl Runner {
                         writeln!(text, "{} abandons {attempt}", worker.worker).unwrap();
                     }
                 }
+            }
+            "demand" => {
+                let liveness = self.liveness(words);
+                let rows = slot_demand(&self.state, &liveness, self.age_ms, &[], &[]);
+                let (wanted, live) = (rows[0].slots_wanted, rows[0].slots_live);
+                writeln!(text, "{wanted} wanted, {live} live").unwrap();
             }
             "terms" => {
                 let assignment = vivat_core::assignment(&self.state, words.parse(1)).unwrap();

@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use vivat_core::command::{Command, Grant, HeldSegments, LeaderRecord, Proposal, encoding};
+use vivat_core::state::{Objection, Observed};
 use vivat_core::{AttemptLiveness, Level, LivenessView, State, WorkerLiveness};
 use vivat_shared::attempt::{
     ClosedBroadcast, FetchFailure, Outcome, OutputIdentity, PlanChunk, PlanFindings,
@@ -290,7 +291,7 @@ impl Runner {
             "drain" => Command::DrainWorker {
                 worker: words.parse(1),
                 draining: words.at(2) == "on",
-                deadline_ms: None,
+                deadline_ms: words.options.get("deadline").map(|ms| words.value(ms)),
             },
             "remove" => Command::RemoveWorker {
                 worker: words.parse(1),
@@ -535,6 +536,9 @@ impl Runner {
             let options = words.options.iter();
             options.filter(move |(name, _)| name.starts_with(start))
         };
+        let resting = of("worker-")
+            .filter(|(_, value)| ***value == *"rests")
+            .map(|(name, _)| words.value(name));
         LivenessView {
             workers: of("worker-")
                 .map(|(name, value)| {
@@ -571,10 +575,7 @@ impl Runner {
                 })
                 .collect(),
             since_age_ms: words.option("watched", 0),
-            resting: of("worker-")
-                .filter(|(_, value)| ***value == *"rests")
-                .map(|(name, _)| words.value(name))
-                .collect(),
+            observed: Observed::default().with(Objection::Resting, resting.collect()),
             still: self.watch.0.still(),
             readers: self.watch.0.readers(),
             ..LivenessView::default()

@@ -344,7 +344,12 @@ pub fn logs(entries: &[LogEntry]) -> String {
 /// Lists what would be copied next: segments of draining workers, and blocks.
 pub fn handovers(state: &State, turn: usize) -> String {
     let mut text = String::new();
-    for order in placement::handovers(state, &BTreeSet::new(), turn) {
+    for order in placement::handovers(
+        state,
+        &placement::DiskView::default(),
+        &BTreeSet::new(),
+        turn,
+    ) {
         let maps: Vec<String> = order.maps.iter().map(ToString::to_string).collect();
         let (from, to) = (order.from.worker, order.to.worker);
         writeln!(text, "{from} to {to}: {}", maps.join(", ")).unwrap();
@@ -355,7 +360,10 @@ pub fn handovers(state: &State, turn: usize) -> String {
         weight_from_one_max: 10,
         weight_to_one_max: 10,
     };
-    let disks = placement::DiskView { free };
+    let disks = placement::DiskView {
+        free,
+        ..Default::default()
+    };
     for order in placement::replication(state, &disks, &BTreeMap::new(), bounds) {
         writeln!(text, "{} to {}: {}", order.from, order.to, order.block.id).unwrap();
     }

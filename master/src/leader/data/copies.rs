@@ -2,7 +2,7 @@
 //!
 //! The target fetches the block from a holder, checks it and writes it durably, and then the leader
 //! records the copy in the directory. If anything fails, the block still lacks a copy, and the next
-//! check finds it again.
+//! check finds it again, with other ends if there are any.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use vivat_shared::ids::{DatasetId, WorkerId};
 
 use super::super::Leader;
 use super::super::worker_calls::{self, CallError};
-use super::holder;
+use super::{Transfer, holder};
 
 /// Copies share each worker's disk and network with jobs. Small ones go side by side, so that a
 /// worker that leaves can hand over the results of a thousand small jobs in time.
@@ -47,12 +47,11 @@ impl Leader {
         let orders: Vec<CopyOrder> = orders.into_iter().filter(is_due).collect();
         for order in orders {
             seen.copying.insert(order.block.id, order);
+            let ended = seen.begin(Transfer::Copy(order), &self.closed);
             let leader = Arc::clone(self);
             self.tasks.spawn(async move {
-                tokio::select! {
-                    () = leader.closed.cancelled() => {}
-                    () = leader.copy(order) => {}
-                }
+                ended.run_until_cancelled(leader.copy(order)).await;
+                ended.cancel();
                 let mut seen = leader.data.seen();
                 seen.copying.remove(&order.block.id);
                 seen.dirty = true;
@@ -141,6 +140,7 @@ impl Leader {
                 error = %error,
                 "a copy was not made"
             );
+            self.note_failed_transfer(from.worker, to.worker);
             tokio::time::sleep(PAUSE).await;
             return;
         }

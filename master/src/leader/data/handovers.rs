@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use vivat_core::command::Command;
+use vivat_core::drain;
 use vivat_core::placement::{self, Handover};
-use vivat_core::state::Worker;
 use vivat_identity::SegmentTicket;
 use vivat_proto::v1;
 use vivat_shared::ids::AttemptId;
 
 use super::super::worker_calls::{self, CallError};
 use super::super::{Leader, address_of};
+use super::Transfer;
 
 /// Maximum number of concurrent handovers. They share the workers' disks and network with jobs.
 const HANDOVERS_MAX: usize = 32;
@@ -31,23 +32,25 @@ impl Leader {
     /// Starts a handover for each draining worker that has needed segments and none under way.
     pub(super) fn hand_over(self: &Arc<Self>) {
         let mut seen = self.data.seen();
-        let (is_draining, orders) = self.raft.read(|state| {
-            let orders = placement::handovers(state, &seen.handing_over, seen.handover_turn);
-            (state.workers().any(Worker::is_draining), orders)
-        });
+        if self.raft.read(drain::draining).is_empty() {
+            return;
+        }
         // No event tells that a reduce has written blocks which only draining workers have.
-        seen.dirty |= is_draining;
+        seen.dirty = true;
+        let view = seen.view();
+        let orders = self.raft.read(|state| {
+            placement::handovers(state, &view, &seen.handing_over, seen.handover_turn)
+        });
         seen.handover_turn += usize::from(!orders.is_empty());
         let room = HANDOVERS_MAX.saturating_sub(seen.handing_over.len());
         for order in orders.into_iter().take(room) {
             let from = order.from.worker;
             seen.handing_over.insert(from);
+            let ended = seen.begin(Transfer::Handover(order.clone()), &self.closed);
             let leader = Arc::clone(self);
             self.tasks.spawn(async move {
-                tokio::select! {
-                    () = leader.closed.cancelled() => {}
-                    () = leader.carry_out(order) => {}
-                }
+                ended.run_until_cancelled(leader.carry_out(order)).await;
+                ended.cancel();
                 leader.data.seen().handing_over.remove(&from);
                 leader.data.look_at_all();
             });
@@ -60,6 +63,7 @@ impl Leader {
             Ok(maps) => tracing::info!(%from, %to, maps, "segments handed over"),
             Err(error) => {
                 tracing::warn!(%from, %to, error = %error, "segments were not handed over");
+                self.note_failed_transfer(from, to);
                 tokio::time::sleep(PAUSE).await;
             }
         }

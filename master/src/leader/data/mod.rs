@@ -18,10 +18,13 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use vivat_core::State;
 use vivat_core::command::DataCommand;
-use vivat_core::placement::{self, CopyOrder, DiskView, PlacementRequest};
-use vivat_core::state::Lifetime;
+use vivat_core::placement::{
+    self, CopyOrder, DiskView, FailedTransfers, Handover, PlacementRequest,
+};
+use vivat_core::state::{Lifetime, Observed};
 use vivat_proto::v1;
 use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, Holder};
 use vivat_shared::ids::{BlockId, DatasetId, WorkerId};
@@ -98,6 +101,11 @@ struct Seen {
     handing_over: BTreeSet<WorkerId>,
     /// Counts the calls that chose handovers, so that the next one chooses other workers.
     handover_turn: usize,
+    /// The copies and handovers that may be under way, and what ends each of them.
+    transfers: Vec<(Transfer, CancellationToken)>,
+    failures: FailedTransfers,
+    /// What the leader knew about the workers at the last check.
+    observed: Observed,
     /// When a copy of any block of a dataset was last recorded by this leader.
     recorded: BTreeMap<DatasetId, Instant>,
     /// When this leader opened. It does not know what was recorded before.
@@ -106,6 +114,12 @@ struct Seen {
     dirty: bool,
     /// Counts placements, so that each starts at a different worker, which spreads the load.
     turn: u64,
+}
+
+#[derive(Debug)]
+enum Transfer {
+    Copy(CopyOrder),
+    Handover(Handover),
 }
 
 /// A request for pipelines for the next blocks.
@@ -184,6 +198,8 @@ pub(super) async fn run(leader: Arc<Leader>) {
             leader.data.look_at_all();
             looked = Instant::now();
         }
+        leader.watch_departures();
+        leader.watch_transfers();
         leader.hand_over();
         leader.make_copies();
         tokio::select! {
@@ -302,7 +318,7 @@ impl Leader {
             let view = if request.is_temporary && request.block_bytes <= SMALL_BLOCK_BYTES {
                 seen.view_by(|figures| figures.temporary_room)
             } else {
-                seen.view()
+                seen.view_by(|figures| figures.lasting_room)
             };
             (view, seen.turn)
         };
@@ -332,17 +348,62 @@ impl Leader {
         pipelines
     }
 
-    /// Counts the open datasets of which a worker has blocks, or is about to get some. `held` has
-    /// the numbers of the datasets on its disk.
-    pub(crate) fn count_uploads(&self, worker: WorkerId, held: &[u64]) -> u64 {
+    /// Notes the open ones among the datasets on a worker's disk. An earlier leader may have placed
+    /// their blocks.
+    pub(super) fn note_held_datasets(&self, worker: WorkerId, held: &[u64]) {
+        let open: Vec<DatasetId> = self.raft.read(|state| state.directory().open().collect());
+        let mut seen = self.data.seen();
+        for dataset in open.into_iter().filter(|dataset| held.contains(&dataset.0)) {
+            seen.placed.entry(dataset).or_default().insert(worker);
+        }
+    }
+
+    /// Counts for each worker the open datasets of which it has blocks, or is about to get some.
+    pub(super) fn uploads_by_worker(&self) -> BTreeMap<WorkerId, u64> {
         let open: Vec<DatasetId> = self.raft.read(|state| state.directory().open().collect());
         let seen = self.data.seen();
-        open.into_iter()
-            .filter(|dataset| {
-                let placed = seen.placed.get(dataset);
-                held.contains(&dataset.0) || placed.is_some_and(|placed| placed.contains(&worker))
-            })
-            .count() as u64
+        let mut counts = BTreeMap::new();
+        for worker in open
+            .iter()
+            .filter_map(|dataset| seen.placed.get(dataset))
+            .flatten()
+        {
+            *counts.entry(*worker).or_default() += 1;
+        }
+        counts
+    }
+
+    /// Renews what the choice of ends knows, and ends the transfers whose ends have turned bad.
+    /// Otherwise one to a disk that hangs would outlast the time of a worker that leaves.
+    fn watch_transfers(&self) {
+        let observed = self.observed();
+        let age_ms = self.raft.age_ms(self.term);
+        let mut seen = self.data.seen();
+        seen.dirty |= seen.observed != observed;
+        seen.observed = observed;
+        seen.failures.forget_old(age_ms);
+        seen.transfers.retain(|(_, ended)| !ended.is_cancelled());
+        if seen.transfers.is_empty() {
+            return;
+        }
+
+        let view = seen.view();
+        self.raft.read(|state| {
+            for (transfer, ended) in &seen.transfers {
+                let is_futile = match transfer {
+                    Transfer::Copy(order) => order.is_futile(state, &view),
+                    Transfer::Handover(order) => order.is_futile(state, &view),
+                };
+                if is_futile {
+                    ended.cancel();
+                }
+            }
+        });
+    }
+
+    fn note_failed_transfer(&self, from: WorkerId, to: WorkerId) {
+        let age_ms = self.raft.age_ms(self.term);
+        self.data.seen().failures.note(from, to, age_ms);
     }
 
     /// Notes the size of a running task's part, and fails its job beyond the owner's limit.
@@ -391,7 +452,18 @@ impl Leader {
 impl Seen {
     /// Returns the room for datasets and repairs.
     fn view(&self) -> DiskView {
-        self.view_by(|figures| figures.lasting_room)
+        DiskView {
+            observed: self.observed.clone(),
+            failures: self.failures.clone(),
+            ..self.view_by(|figures| figures.lasting_room)
+        }
+    }
+
+    /// Records a transfer that begins. Returns what ends it, also when leadership closes.
+    fn begin(&mut self, transfer: Transfer, closed: &CancellationToken) -> CancellationToken {
+        let ended = closed.child_token();
+        self.transfers.push((transfer, ended.clone()));
+        ended
     }
 
     fn view_by(&self, free: impl Fn(&DiskFigures) -> u64) -> DiskView {
@@ -401,6 +473,7 @@ impl Seen {
                 .iter()
                 .map(|(worker, figures)| (*worker, free(figures)))
                 .collect(),
+            ..DiskView::default()
         }
     }
 }

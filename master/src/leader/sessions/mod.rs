@@ -46,8 +46,6 @@ struct Session {
     begun_at: Instant,
     believed_until: Instant,
     heard_at: Option<Instant>,
-    /// Since when it has been asking to leave, and the state has allowed that.
-    free_since: Option<Instant>,
     /// True while a proposed expiry is not answered.
     expiring: bool,
     held: BTreeSet<AttemptId>,
@@ -79,7 +77,6 @@ impl Session {
             begun_at: now,
             believed_until: now + lease,
             heard_at: None,
-            free_since: None,
             expiring: false,
             held: BTreeSet::new(),
             progress: BTreeMap::new(),
@@ -381,26 +378,20 @@ impl Sessions {
         session.is_some_and(|session| session.heard_at > Some(since))
     }
 
-    /// Notes whether the state allows a worker to leave. If it does, returns the workers that have
-    /// sent something since it began to.
-    pub(super) fn note_leaving(
-        &mut self,
-        worker: WorkerEpoch,
-        is_free: bool,
-        now: Instant,
-    ) -> BTreeSet<WorkerId> {
-        let Some(leaving) = self.session_mut(worker) else {
-            return BTreeSet::new();
-        };
-        if !is_free {
-            leaving.free_since = None;
-            return BTreeSet::new();
-        }
-        let since = *leaving.free_since.get_or_insert(now);
-        self.by_worker
-            .iter()
-            .filter(|(_, session)| session.heard_at > Some(since))
-            .map(|(id, _)| *id)
+    /// Returns the workers that have sent nothing for this long.
+    pub(super) fn silent_for(&self, now: Instant, silence: Duration) -> BTreeSet<WorkerId> {
+        let sessions = self.by_worker.iter();
+        sessions
+            .filter(|(_, session)| now >= session.heard_at.unwrap_or(session.begun_at) + silence)
+            .map(|(worker, _)| *worker)
+            .collect()
+    }
+
+    /// Returns when each worker last sent something.
+    pub(super) fn heard_at(&self) -> BTreeMap<WorkerId, Instant> {
+        let sessions = self.by_worker.iter();
+        sessions
+            .filter_map(|(worker, session)| Some((*worker, session.heard_at?)))
             .collect()
     }
 

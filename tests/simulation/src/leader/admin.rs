@@ -14,13 +14,12 @@ use vivat_shared::ids::{JobId, Seat, WorkerId};
 use vivat_shared::schedule::{Missed, ScheduleSpec, Trigger};
 use vivat_shared::submission::Submission;
 
-use super::Purpose;
+use super::{Purpose, leaving};
 use crate::event::MasterAt;
 use crate::evidence::Fact;
 use crate::jobs;
 use crate::master::true_time_ms;
 use crate::prng::Prng;
-use crate::truth;
 use crate::world::World;
 
 /// The first schedule is due every few seconds, and the second follows it.
@@ -80,23 +79,11 @@ pub fn act(world: &mut World) {
             let Some(&worker) = workers.get(dice.index(workers.len())) else {
                 return;
             };
-            return remove_worker(world, at, worker);
+            return leaving::remove(world, at, worker);
         }
         _ => change_schedule(dice, state, now_ms),
     };
     world.submit(at, Purpose::Unawaited, vec![command]);
-}
-
-fn remove_worker(world: &mut World, at: MasterAt, worker: WorkerId) {
-    if truth::is_lost(&world.masters[at].state, worker) {
-        world.env.note(Fact::WorkerRemoved);
-    }
-    let with_blocks = false;
-    let remove = Command::RemoveWorker {
-        worker,
-        with_blocks,
-    };
-    world.submit(at, Purpose::Unawaited, vec![remove]);
 }
 
 fn change_schedule(dice: &mut Prng, state: &State, now_ms: u64) -> Command {

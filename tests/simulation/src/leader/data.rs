@@ -1,10 +1,12 @@
 //! The leader's work on datasets, modelled after `vivat_master::leader::data`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use vivat_core::State;
 use vivat_core::command::{Command, DataCommand};
-use vivat_core::placement::{self, CopyBounds, CopyOrder, DiskView, PlacementRequest, Report};
+use vivat_core::placement::{
+    self, CopyBounds, CopyOrder, DiskView, FailedTransfers, Handover, PlacementRequest, Report,
+};
 use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{BlockId, DatasetId, WorkerEpoch, WorkerId};
 use vivat_shared::view::WorkerLimit;
@@ -34,9 +36,10 @@ pub(super) struct DatasetTracker {
     touched: BTreeMap<DatasetId, u64>,
     pub(super) copying: BTreeMap<BlockId, CopyOrder>,
     turn: u64,
-    /// The draining workers whose segments are being copied.
-    pub(super) handing_over: BTreeSet<WorkerId>,
     pub(super) handover_turn: usize,
+    failures: FailedTransfers,
+    /// The handovers that are under way, by their sources.
+    pub(super) handovers: BTreeMap<WorkerId, Handover>,
     /// How often each transfer has failed, although another would have worked.
     pub(super) needless_failures: BTreeMap<Transfer, u32>,
 }
@@ -61,7 +64,11 @@ impl World {
             near_host: None,
             turn: leader.data.turn,
         };
-        let hops = placement::place(&master.state, &view(&master.state, leader), &request);
+        let hops = placement::place(
+            &master.state,
+            &view(&master.state, leader, self.env.now_ms),
+            &request,
+        );
         self.answer(call, Response::Place(hops.concat()));
     }
 
@@ -88,8 +95,9 @@ impl World {
                 idle.push(DataCommand::AbandonDataset { dataset, term }.into());
             }
         }
-        let view = view(&master.state, leader);
+        let view = view(&master.state, leader, self.env.now_ms);
         let copying = &mut leader.data.copying;
+        copying.retain(|_, order| !order.is_futile(&master.state, &view));
         let orders = placement::replication(&master.state, &view, copying, BOUNDS);
         for order in &orders {
             copying.insert(order.block.id, *order);
@@ -140,6 +148,10 @@ impl World {
         let Some(leader) = self.masters[at].leader.as_mut() else {
             return;
         };
+        leader
+            .data
+            .failures
+            .note(transfer.from, transfer.to, self.env.now_ms);
         let failures = leader.data.needless_failures.entry(transfer).or_default();
         *failures = if is_needless { *failures + 1 } else { 0 };
         let failures = *failures;
@@ -149,6 +161,10 @@ impl World {
     /// Completes a copy, if it has worked.
     pub(super) fn copied(&mut self, at: MasterAt, order: CopyOrder, worker: WorkerEpoch) {
         let id = order.block.id;
+        let leader = self.masters[at].leader.as_ref();
+        if leader.is_none_or(|leader| leader.data.copying.get(&id) != Some(&order)) {
+            return;
+        }
         if let Some((from, to)) = truth::transfer_ends(self, order.into())
             && let Some(found) = self.machines[from].blocks.get(&id).copied()
         {
@@ -240,7 +256,7 @@ impl World {
     }
 }
 
-fn view(state: &State, leader: &Leader) -> DiskView {
+pub(super) fn view(state: &State, leader: &Leader, now_ms: u64) -> DiskView {
     let full = leader.sessions.held_by(WorkerLimit::FullDisk);
     let free = |id| if full.contains(&id) { 0 } else { DISK_FREE };
     DiskView {
@@ -248,5 +264,7 @@ fn view(state: &State, leader: &Leader) -> DiskView {
             .workers()
             .map(|worker| (worker.id, free(worker.id)))
             .collect(),
+        observed: leader.observed(now_ms),
+        failures: leader.data.failures.clone(),
     }
 }

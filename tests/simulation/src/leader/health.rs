@@ -1,6 +1,7 @@
 //! Judges workers and rescues attempts, modelled after `vivat_master::leader::health`.
 
 use vivat_core::command::Command;
+use vivat_core::state::{Objection, Observed};
 use vivat_core::{LivenessView, view};
 use vivat_shared::health::HealthStatus;
 use vivat_shared::view::WorkerLimit;
@@ -11,16 +12,38 @@ use crate::evidence::Fact;
 use crate::truth;
 use crate::world::World;
 
+/// A worker is silent if it has sent nothing for this long.
+const SILENCE_MS: u64 = 3_000;
+
 impl Leader {
     /// Returns all that this leader knows about its workers.
     pub fn liveness(&self) -> LivenessView {
         LivenessView {
-            resting: self.sessions.held_by(WorkerLimit::Hours),
-            full: self.sessions.held_by(WorkerLimit::FullDisk),
+            observed: self.observed_limits(),
             still: self.watch.still(),
             readers: self.watch.readers(),
             ..self.sessions.liveness()
         }
+    }
+
+    fn observed_limits(&self) -> Observed {
+        Observed::default()
+            .with(
+                Objection::Resting,
+                self.sessions.held_by(WorkerLimit::Hours),
+            )
+            .with(
+                Objection::Full,
+                self.sessions.held_by(WorkerLimit::FullDisk),
+            )
+    }
+
+    /// Returns the workers that are outside their hours, full or silent.
+    pub(super) fn observed(&self, now_ms: u64) -> Observed {
+        let silent = self
+            .sessions
+            .silent_since(now_ms.saturating_sub(SILENCE_MS));
+        self.observed_limits().with(Objection::Silent, silent)
     }
 }
 

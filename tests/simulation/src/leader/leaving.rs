@@ -1,12 +1,16 @@
 //! Answers whether a worker may go, modelled after `vivat_master::leader::leaving`.
 
+use std::collections::BTreeSet;
+
+use vivat_core::State;
 use vivat_core::command::Command;
-use vivat_core::drain;
-use vivat_core::leaving::{self, LeaveRequest, LeaveStep};
-use vivat_shared::ids::WorkerEpoch;
+use vivat_core::drain::{self, Departures, Holdings, LeaderKnowledge};
+use vivat_core::leaving::LeaveRequest;
+use vivat_shared::ids::{WorkerEpoch, WorkerId};
 
 use super::{Purpose, Question};
 use crate::event::{MasterAt, OpenCall, Response};
+use crate::evidence::Fact;
 use crate::truth;
 use crate::worker;
 use crate::world::World;
@@ -26,17 +30,9 @@ pub(super) fn leave(
     if let Some(deadline_ms) = deadline_ms {
         drain_within(world, at, request.worker, deadline_ms);
     }
-    let now_ms = world.env.now_ms;
-    let master = &mut world.masters[at];
     let id = request.worker.worker;
-    let (Some(leader), Some(known)) = (master.leader.as_mut(), master.state.worker(id)) else {
-        return;
-    };
-    let is_free = leaving::next_step(&master.state, known, request) == LeaveStep::Remove;
-    let heard = leader
-        .sessions
-        .note_leaving(request.worker, is_free, now_ms);
-    request.awaits_holders = !is_free || leaving::awaits_holders(&master.state, id, &heard);
+    request.awaits_holders =
+        !holdings(world, at, id).is_some_and(|holds| holds.may_go(request.may_drop));
     if !request.awaits_holders {
         truth::check_may_go(world, at, id);
     }
@@ -62,8 +58,50 @@ pub(super) fn drain_self(
     world.answer(call, body);
 }
 
+/// Removes a lost worker, unless it has the last copy of a block.
+pub(super) fn remove(world: &mut World, at: MasterAt, worker: WorkerId) {
+    if holdings(world, at, worker).is_some_and(|holds| holds.listed_blocks() == 0) {
+        if truth::is_lost(&world.masters[at].state, worker) {
+            world.env.note(Fact::WorkerRemoved);
+        }
+        let remove = Command::RemoveWorker {
+            worker,
+            with_blocks: false,
+        };
+        world.submit(at, Purpose::Unawaited, vec![remove]);
+    }
+}
+
+fn holdings(world: &mut World, at: MasterAt, worker: WorkerId) -> Option<Holdings> {
+    let workers = BTreeSet::from([worker]);
+    with_departures(world, at, |departures, state, known| {
+        departures.ask(state, &workers, known).remove(&worker)
+    })?
+}
+
+fn with_departures<T>(
+    world: &mut World,
+    at: MasterAt,
+    work: impl FnOnce(&mut Departures, &State, LeaderKnowledge<'_>) -> T,
+) -> Option<T> {
+    let now_ms = world.env.now_ms;
+    let master = &mut world.masters[at];
+    let leader = master.leader.as_mut()?;
+    let known = LeaderKnowledge {
+        observed: &leader.observed(now_ms),
+        now_ms,
+        heard_ms: &|worker| leader.sessions.heard_ms(worker),
+        // The model records each block of an upload at once.
+        uploads: &|_| 0,
+    };
+    Some(work(&mut leader.departures, &master.state, known))
+}
+
 /// Lets the operator stop the drained workers that may go.
 pub(super) fn stop_drained(world: &mut World, at: MasterAt) {
+    with_departures(world, at, |departures, state, known| {
+        departures.tick(state, known)
+    });
     for id in Vec::from_iter(world.operator.awaited.keys().copied()) {
         let worker = world.masters[at]
             .state
@@ -79,7 +117,11 @@ pub(super) fn stop_drained(world: &mut World, at: MasterAt) {
 }
 
 fn may_go(world: &mut World, at: MasterAt, worker: WorkerEpoch) -> bool {
-    let may_go = world.has_decided(at) && drain::may_go(&world.masters[at].state, worker);
+    let state = &world.masters[at].state;
+    let known = state.worker(worker.worker);
+    let may_go = known.is_some_and(|known| drain::is_draining(state, known))
+        && world.has_decided(at)
+        && holdings(world, at, worker.worker).is_some_and(|holds| holds.may_go(false));
     if may_go {
         truth::check_may_go(world, at, worker.worker);
     }

@@ -19,6 +19,7 @@ mod work;
 use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_core::command::{Command, Grant};
+use vivat_core::drain::Departures;
 use vivat_core::health::Watch;
 use vivat_shared::ids::{AttemptId, BlockId, WorkerEpoch};
 
@@ -107,6 +108,7 @@ pub struct Leader {
     probing: BTreeSet<(AttemptId, WorkerEpoch)>,
     duties_in_flight: bool,
     data: data::DatasetTracker,
+    departures: Departures,
     watch: Watch,
     is_judging: bool,
     /// The orders for the next heartbeats.
@@ -140,6 +142,7 @@ impl World {
             probing: BTreeSet::new(),
             duties_in_flight: false,
             data: data::DatasetTracker::default(),
+            departures: Departures::default(),
             watch: Watch::new(HEALTH_SPEED),
             is_judging: false,
             abandon: BTreeMap::new(),

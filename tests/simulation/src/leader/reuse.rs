@@ -5,7 +5,7 @@ use vivat_core::command::Command;
 use vivat_core::duties;
 use vivat_core::placement::{self, Handover};
 
-use super::Purpose;
+use super::{Purpose, data};
 use crate::event::{LeaderTimer, MasterAt};
 use crate::evidence::Fact;
 use crate::truth::{self, Transfer};
@@ -24,11 +24,18 @@ impl World {
             return;
         };
         let opening = leader.opening;
+        let view = data::view(&master.state, leader, self.env.now_ms);
         let data = &mut leader.data;
-        let orders = placement::handovers(&master.state, &data.handing_over, data.handover_turn);
+        data.handovers
+            .retain(|_, order| !order.is_futile(&master.state, &view));
+        let busy = data.handovers.keys().copied().collect();
+        let orders = placement::handovers(&master.state, &view, &busy, data.handover_turn);
         data.handover_turn += usize::from(!orders.is_empty());
-        data.handing_over
-            .extend(orders.iter().map(|order| order.from.worker));
+        data.handovers.extend(
+            orders
+                .iter()
+                .map(|order| (order.from.worker, order.clone())),
+        );
         for order in orders {
             let transfer = Transfer::from(&order);
             truth::check_transfer(self, at, transfer);
@@ -39,9 +46,13 @@ impl World {
 
     /// Completes a handover, if it has worked, and proposes to move its segments.
     pub(super) fn handed_over(&mut self, at: MasterAt, order: Handover) {
-        if let Some(leader) = self.masters[at].leader.as_mut() {
-            leader.data.handing_over.remove(&order.from.worker);
+        let Some(leader) = self.masters[at].leader.as_mut() else {
+            return;
+        };
+        if leader.data.handovers.get(&order.from.worker) != Some(&order) {
+            return;
         }
+        leader.data.handovers.remove(&order.from.worker);
         let transfer = Transfer::from(&order);
         let Some((source, target)) = truth::transfer_ends(self, transfer) else {
             self.env.note(Fact::HandoverFailed);

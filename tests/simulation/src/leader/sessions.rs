@@ -26,7 +26,7 @@ pub(super) struct Session {
     pub epoch: Epoch,
     pub believed_until_ms: u64,
     heard_ms: Option<u64>,
-    free_since_ms: Option<u64>,
+    begun_ms: u64,
     pub limit: Option<WorkerLimit>,
     pub expiring: bool,
     pub held: BTreeSet<AttemptId>,
@@ -81,7 +81,7 @@ impl Sessions {
             epoch: worker.epoch,
             believed_until_ms: now_ms + LEASE_MS,
             heard_ms: None,
-            free_since_ms: None,
+            begun_ms: now_ms,
             limit: None,
             expiring: false,
             held: BTreeSet::new(),
@@ -123,23 +123,16 @@ impl Sessions {
         true
     }
 
-    pub fn note_leaving(
-        &mut self,
-        worker: WorkerEpoch,
-        is_free: bool,
-        now_ms: u64,
-    ) -> BTreeSet<WorkerId> {
-        let Some(leaving) = self.get_mut(worker) else {
-            return BTreeSet::new();
-        };
-        if !is_free {
-            leaving.free_since_ms = None;
-            return BTreeSet::new();
-        }
-        let since_ms = *leaving.free_since_ms.get_or_insert(now_ms);
+    /// Returns when a worker last sent something.
+    pub fn heard_ms(&self, worker: WorkerId) -> Option<u64> {
+        self.by_worker.get(&worker)?.heard_ms
+    }
+
+    /// Returns the workers that have sent nothing since a time.
+    pub fn silent_since(&self, time_ms: u64) -> BTreeSet<WorkerId> {
         let sessions = self.by_worker.iter();
         sessions
-            .filter(|(_, session)| session.heard_ms > Some(since_ms))
+            .filter(|(_, session)| session.heard_ms.unwrap_or(session.begun_ms) < time_ms)
             .map(|(id, _)| *id)
             .collect()
     }

@@ -562,7 +562,7 @@ fn can_move(state: &State, attempt: AttemptId, worker: WorkerId) -> bool {
     let (Some(job), Some(worker)) = (state.job(attempt.job()), state.worker(worker)) else {
         return false;
     };
-    worker.accepts_work()
+    truth::is_live(state, worker)
         && vivat_core::suits(worker, job, attempt.task)
         && !vivat_core::scheduler::is_doubted(job, worker.id)
 }

@@ -6,9 +6,11 @@ use vivat_shared::attempt::Outcome;
 use vivat_shared::details::StoreOutage;
 use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind, WorkerEpoch};
 
+use super::segments::changes_workers;
 use super::{AttemptState, Oracle};
 use crate::environment::Environment;
 use crate::evidence::Fact;
+use crate::truth::is_marked;
 
 impl Oracle {
     pub(super) fn granted(
@@ -152,6 +154,15 @@ impl Oracle {
         let Some(outcome) = reported else {
             self.ensure(false, "S4", || format!("{attempt} ended without a report"));
             return;
+        };
+        // Nobody could read the blocks of such a result.
+        let is_set_aside = outcome.is_result()
+            && !accepted
+            && (is_marked(&self.reference, worker.worker) || commands.iter().any(changes_workers));
+        let outcome = if is_set_aside {
+            &Outcome::Killed
+        } else {
+            outcome
         };
         // If a rerun has a backup attempt, only the last of the two to end counts.
         let rerun = self.ever_accepted.contains(&task) && !self.live.contains_key(&task);

@@ -91,7 +91,10 @@ impl Oracle {
                 };
                 let state = &self.reference;
                 let lasts = |holder: &&WorkerId| {
-                    state.worker(**holder).is_some_and(is_live) && !is_marked(state, **holder)
+                    state
+                        .worker(**holder)
+                        .is_some_and(|known| is_live(state, known))
+                        && !is_marked(state, **holder)
                 };
                 let enough = left.contains(&worker.worker)
                     || left.iter().filter(lasts).count() >= usize::from(wanted);

@@ -84,7 +84,7 @@ impl Oracle {
         let Some(active) = known.active() else {
             return;
         };
-        let may_commit = |worker: &Worker| is_live(worker) && worker.can_work_for(known);
+        let may_commit = |worker: &Worker| is_live(before, worker) && worker.can_work_for(known);
         let goes_on = !active.commit.live(0).is_empty()
             || !jobs::has(&known.spec, USES_STORE) && before.workers().any(may_commit);
         let may = !active.is_committing() || !goes_on || commands.iter().any(others);

@@ -392,7 +392,8 @@ impl Oracle {
         let workers = self.reference.workers();
         workers
             .filter(|worker| {
-                worker.is_registered() && (!is_live(worker) || worker.drained_by_age_ms.is_some())
+                worker.is_registered()
+                    && (!is_live(&self.reference, worker) || worker.drained_by_age_ms.is_some())
             })
             .map(|worker| worker.id)
             .collect()

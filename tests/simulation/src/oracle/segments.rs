@@ -107,7 +107,7 @@ impl Oracle {
 fn others(state: &State, map: AttemptId, reporters: &BTreeSet<WorkerId>) -> bool {
     let job = state.job(map.job());
     state.workers().any(|worker| {
-        is_live(worker)
+        is_live(state, worker)
             && !is_marked(state, worker.id)
             && job.is_some_and(|job| worker.can_work_for(job))
             && !reporters.contains(&worker.id)

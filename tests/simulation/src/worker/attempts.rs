@@ -340,6 +340,19 @@ impl World {
         }
     }
 
+    /// Fails the attempts whose commands run, because the worker is about to end.
+    pub(super) fn fail_commands(&mut self, at: MachineAt) {
+        let held = self.machines[at]
+            .process
+            .iter()
+            .flat_map(|process| &process.held);
+        let running = held.filter(|(_, held)| held.runs_command());
+        for attempt in Vec::from_iter(running.map(|(attempt, _)| *attempt)) {
+            let detail = "its worker had to end".to_owned();
+            self.finish(at, attempt, failed(FailureCause::Program { detail }));
+        }
+    }
+
     /// Hands back attempts that have not started.
     pub(super) fn hand_back(&mut self, at: MachineAt, attempts: &[AttemptId]) {
         for attempt in attempts {

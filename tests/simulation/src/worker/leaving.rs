@@ -56,6 +56,9 @@ pub(super) fn go_on(world: &mut World, at: MachineAt, worker: WorkerEpoch) {
         return;
     };
     let elapsed_ms = world.env.now_ms - world.machines[at].terminated_ms;
+    if departure.is_terminated() && elapsed_ms >= LEAVE_WITHIN_MS / 4 * 3 {
+        world.fail_commands(at);
+    }
     let deadline_ms = (LEAVE_WITHIN_MS / 2).saturating_sub(elapsed_ms);
     let (mode, deadline_ms) = match departure.how {
         Leaving::Idle => (LeaveMode::Idle, None),

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use vivat_shared::attempt::Outcome;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::{
-    Absence, Details, DownloadHolder, DownloadSource, GrantTerms, LoadStart, StoreOutage,
-    UncheckedAbsence,
+    Absence, Details, DownloadHolder, DownloadSource, GrantTerms, JobOrigin, LoadStart,
+    StoreOutage, UncheckedAbsence,
 };
 use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind};
 use vivat_shared::job::JobSpec;
@@ -204,12 +204,18 @@ fn read_feed(world: &mut World, at: MachineAt, held: &Held, told: &mut Details) 
     has_copy
 }
 
+/// Returns the transaction id that a job writes: its time of submission, as its grant tells it.
+fn own_transaction(held: &Held) -> i64 {
+    let origin = held.assignment.details.get::<JobOrigin>();
+    origin.map_or(1, |origin| origin.submitted_at_ms.cast_signed())
+}
+
 /// Notes the job's transaction id, unless the job has committed, as `vivat_files` does.
 fn plan_append(world: &mut World, held: &Held, told: &mut Details) {
     let job = held.assignment.attempt.job();
     let commits = world.outside.transactions.get(&job).copied().unwrap_or(0);
     let noted = world.outside.first_plans.get(&job).copied();
-    let is_committed = noted.map_or(held.retries > 0 && commits > 0, |noted| commits > noted);
+    let is_committed = noted.map_or(commits == own_transaction(held), |noted| commits > noted);
     if is_committed {
         world.env.note(Fact::OwnCommitFound);
         return;
@@ -233,7 +239,9 @@ fn commit_append(world: &mut World, held: &Held) {
     let start = held.assignment.details.get::<LoadStart>();
     let is_right = if start.is_some_and(|start| commits <= start.commits) {
         world.env.note(Fact::TableCommitted);
-        outside.transactions.insert(job, commits + 1);
+        outside
+            .transactions
+            .insert(job, own_transaction(held).max(commits + 1));
         outside.first_plans.remove(&job);
         outside.appended.insert(rows)
     } else {

@@ -36,4 +36,6 @@ pub(super) use rounds::{close_round, end_work, fail_job, keep_broadcast, let_go,
 pub(super) use stages::{
     begin_stage, has_lost_input, known_reason, plan_again, replan_lost_stages,
 };
-pub(super) use workers::{expire, forget_worker, lose_segments};
+pub(super) use workers::{
+    expire, forget_worker, lose_all_unreadable, lose_segments, lose_unreadable,
+};

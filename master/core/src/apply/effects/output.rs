@@ -19,7 +19,7 @@ use super::rounds::resume_work;
 use super::{Lost, charge_loss, end_job};
 use crate::apply::{Context, disk_limit};
 use crate::command::Event;
-use crate::state::{BlockTable, Dataset, FileList, Job, JobEnd, Lifetime, Sealed, State, serves};
+use crate::state::{BlockTable, Dataset, FileList, Job, JobEnd, Lifetime, Sealed, State};
 
 /// Returns the name of a job's output, if the output is a dataset.
 pub(in crate::apply) fn output_name(job: &Job) -> Option<String> {
@@ -251,7 +251,7 @@ pub(in crate::apply) fn lose_outputs(
 pub(super) fn lost_parts(state: &State, job: JobId) -> Vec<u32> {
     let is_lost = |block: &ReplicatedBlock| {
         let mut workers = block.workers.iter();
-        !workers.any(|worker| serves(state, *worker, Some(job)))
+        !workers.any(|worker| state.reliance().serves(*worker, Some(job)))
     };
     let active = state.job(job).and_then(Job::active);
     let output = active.and_then(|active| active.output.as_ref());

@@ -12,6 +12,7 @@ use vivat_shared::ids::{DatasetId, JobId, RoundId, WorkerId};
 use super::history::keep_rows;
 use super::output::{drop_part, lost_parts};
 use super::rounds::stranded_maps;
+use super::workers::lose_all_unreadable;
 use super::{drop_kept_stages, end_work, let_go, open_output};
 use crate::apply::Context;
 use crate::command::Event;
@@ -206,6 +207,7 @@ fn reuse_tasks(context: &mut Context<'_>, id: JobId, staging_is_new: bool) {
     }
     context.events.push(Event::TasksReused { job: id });
     give_up_lost(context, id, has_parts);
+    lose_all_unreadable(context);
     let Some(job) = context.state.job_mut(id) else {
         return;
     };

@@ -24,7 +24,7 @@ use crate::apply::Context;
 use crate::command::Event;
 use crate::level::Level;
 use crate::limits::RETRY_NUMBER_MAX;
-use crate::state::{Active, Job, Phase, Round, Stages, State, TaskTable, Worker, serves};
+use crate::state::{Active, Job, Phase, Round, Stages, State, TaskTable, Worker};
 
 /// The counters of a survey that stay. Later stages read the same records and bytes again.
 const SURVEY_COUNTERS: [&str; 3] = [
@@ -313,5 +313,9 @@ pub(in crate::apply) fn has_lost_input(state: &State, active: &Active) -> bool {
     let datasets = datasets.filter_map(|dataset| state.directory.get(dataset));
     let mut rows = datasets.flat_map(|dataset| dataset.blocks.rows());
     let job = Some(active.round().id.job);
-    rows.any(|row| !row.workers.iter().any(|holder| serves(state, *holder, job)))
+    rows.any(|row| {
+        !row.workers
+            .iter()
+            .any(|holder| state.reliance().serves(*holder, job))
+    })
 }

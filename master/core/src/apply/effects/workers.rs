@@ -7,13 +7,14 @@ use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, DatasetId, JobId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::limits::CRASHES_MAX;
 
+use super::stages::replan_lost_stages;
 use super::{
     Lost, NoticeOutcome, charge_loss, crash_failure, end_job, end_try, lose_map, lose_outputs,
     release,
 };
 use crate::apply::Context;
 use crate::command::Event;
-use crate::drain::may_go;
+use crate::drain::has_drained;
 use crate::level::Level;
 use crate::limits::{REASON_BYTES_MAX, WORKERS_LOST_MAX};
 use crate::state::timeline::SpanEnd;
@@ -32,7 +33,8 @@ pub(in crate::apply) fn expire(
 ) {
     let reason = prefix(reason, REASON_BYTES_MAX);
     // Check this first, while the worker is still registered.
-    let has_stopped = context.state.level >= Level::V0_2 && may_go(context.state, worker);
+    let has_stopped =
+        context.state.level >= Level::V0_2 && has_drained(context.state, worker.worker);
     let (running, forgotten) = mark_lost(context.state, worker, &reason);
     for dataset in forgotten {
         context.events.push(Event::DatasetChanged { dataset });
@@ -62,6 +64,36 @@ pub(in crate::apply) fn expire(
     }
 }
 
+/// Makes again what jobs need from a worker whose data cannot be read.
+pub(in crate::apply) fn lose_unreadable(context: &mut Context<'_>, worker: WorkerEpoch) {
+    let jobs: Vec<JobId> = context.state.active.iter().copied().collect();
+    for job in jobs {
+        if !context.state.reliance().serves(worker.worker, Some(job)) {
+            lose_outputs(context, job, worker, None);
+            lose_segments(context, job, worker, false);
+        }
+    }
+    replan_lost_stages(context);
+}
+
+/// Does that for all such workers. Call it when one is marked, when a job gets old data back, and
+/// when a worker may run more than before: a job keeps such data only while it has no other worker.
+pub(in crate::apply) fn lose_all_unreadable(context: &mut Context<'_>) {
+    let state = &*context.state;
+    if state.level < Level::V0_7 {
+        return;
+    }
+    let unreadable: Vec<WorkerEpoch> = state
+        .health
+        .iter()
+        .filter(|(worker, _)| state.reliance().is_readable(*worker).is_err())
+        .filter_map(|(worker, _)| Some(state.worker(worker)?.current()))
+        .collect();
+    for worker in unreadable {
+        lose_unreadable(context, worker);
+    }
+}
+
 /// Returns the longest prefix of a text that fits.
 fn prefix(text: &str, bytes_max: usize) -> String {
     text[..text.floor_char_boundary(bytes_max)].to_owned()
@@ -80,11 +112,7 @@ fn mark_lost(
     let Some(known) = state.worker_mut(worker.worker) else {
         return (BTreeSet::new(), Vec::new());
     };
-    known.presence = Presence::Lost {
-        reason: reason.to_owned(),
-        order,
-        age_ms,
-    };
+    known.presence = Presence::lost(reason.to_owned(), order, age_ms);
     let running = std::mem::take(&mut known.running);
     state.health.forget(worker.worker);
     state.lost.insert(order, worker.worker);
@@ -99,7 +127,7 @@ pub(in crate::apply) fn forget_worker(state: &mut State, worker: WorkerId) -> Ve
     let Some(forgotten) = state.remove_worker(worker) else {
         return Vec::new();
     };
-    if let Presence::Lost { order, .. } = forgotten.presence {
+    if let Some(order) = forgotten.loss_order() {
         state.lost.remove(&order);
     }
     state.stopped.remove(&worker);

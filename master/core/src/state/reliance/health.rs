@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use vivat_shared::health::{Health, HealthCause, HealthStatus};
+use vivat_shared::health::Health;
 use vivat_shared::ids::{JobId, WorkerId};
-use vivat_shared::resources::Resources;
 
-use super::{State, Worker};
 use crate::limits::{MISSED_AGAIN_AFTER_MS, MISSED_MEMORY_MS, MISSED_PLACES_MAX};
 
 /// The records of the workers that are not simply healthy. They stay empty below level 5.
@@ -31,7 +29,7 @@ pub(crate) struct Overruling {
 }
 
 impl HealthRecords {
-    /// Returns the record of a worker; `None` if it is healthy.
+    /// Returns the record of a worker, to show it or to judge it anew; `None` if it is healthy.
     #[must_use]
     pub fn get(&self, worker: WorkerId) -> Option<&Health> {
         self.records.get(&worker)
@@ -42,37 +40,6 @@ impl HealthRecords {
         self.records
             .iter()
             .map(|(worker, health)| (*worker, health))
-    }
-
-    /// Returns true if the worker gets only tasks that no other worker can run.
-    #[must_use]
-    pub fn is_unhealthy(&self, worker: WorkerId) -> bool {
-        self.has_status(worker, HealthStatus::Unhealthy)
-    }
-
-    /// Returns true if the worker gets one task at a time.
-    #[must_use]
-    pub fn is_on_trial(&self, worker: WorkerId) -> bool {
-        self.has_status(worker, HealthStatus::OnTrial)
-    }
-
-    /// Returns true if the worker is unhealthy or on trial. It is no place for a second attempt.
-    #[must_use]
-    pub fn is_distrusted(&self, worker: WorkerId) -> bool {
-        self.is_unhealthy(worker) || self.is_on_trial(worker)
-    }
-
-    /// Returns true if the worker is unhealthy because other workers cannot reach it.
-    #[must_use]
-    pub fn is_cut_off(&self, worker: WorkerId) -> bool {
-        self.get(worker).is_some_and(|health| {
-            health.status == HealthStatus::Unhealthy && health.cause == HealthCause::Unreachable
-        })
-    }
-
-    fn has_status(&self, worker: WorkerId, status: HealthStatus) -> bool {
-        self.get(worker)
-            .is_some_and(|health| health.status == status)
     }
 
     pub(crate) fn set(&mut self, worker: WorkerId, health: Option<Health>) {
@@ -117,30 +84,4 @@ impl HealthRecords {
         self.overruled.remove(&worker);
         self.missed.remove(&worker);
     }
-}
-
-/// Returns true if the tasks of a job can read what a worker has.
-///
-/// They cannot if the worker is lost or cut off. But if only such workers may run the job, its
-/// tasks run there and read their own disks.
-pub(crate) fn serves(state: &State, holder: WorkerId, job: Option<JobId>) -> bool {
-    if !state.health.is_cut_off(holder) {
-        return state.is_registered(holder);
-    }
-    job.and_then(|job| state.job(job)).is_some_and(|job| {
-        // Only the scheduler knows what workers permit.
-        let is_chosen = job
-            .active()
-            .is_some_and(|active| active.cut_off_runner == Some(holder));
-        let needs = job
-            .current_step()
-            .map(Resources::from_step)
-            .unwrap_or_default();
-        let can_run = |other: &Worker| {
-            !state.health.is_unhealthy(other.id)
-                && state.may_grant_to(other, job)
-                && Resources::from_labels(&other.info.labels).covers(&needs)
-        };
-        is_chosen || !state.workers().any(can_run)
-    })
 }

@@ -1,0 +1,37 @@
+//! The details with which a job finds its own commit after masters were restored from a backup.
+
+use prost::Message;
+
+use super::{Detail, Rule, Scope};
+
+/// What tells a job from another with the same id. Ids recur if one backup is restored twice.
+/// Masters send it with the grants of plans and commits, and never store it.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct JobOrigin {
+    /// In milliseconds since 1970.
+    #[prost(uint64, tag = "1")]
+    pub submitted_at_ms: u64,
+}
+
+impl Detail for JobOrigin {
+    const KIND: &'static str = "origins-of-jobs";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// The job had not ended in a backup that was restored. It may have committed since.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct RestoredJob {
+    /// How often it had been retried then.
+    #[prost(uint32, tag = "1")]
+    pub retries: u32,
+}
+
+impl Detail for RestoredJob {
+    const KIND: &'static str = "restores-of-jobs";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
+
+    fn key(&self) -> String {
+        // The last restore stays.
+        format!("{:08x}", !self.retries)
+    }
+}

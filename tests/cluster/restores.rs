@@ -1,0 +1,91 @@
+//! Jobs that commit after a backup, which is then restored (S21).
+
+use std::fs;
+
+use crate::harness::{Cluster, Shape, describe};
+
+const BACKUP: &str = "state.vivat";
+
+/// Replaces the only master by one from the backup.
+fn restore(cluster: &mut Cluster) {
+    cluster.kill_master(0);
+    cluster.lose_disk(0);
+    let dir = cluster.master_dir(0);
+    let dir = dir.to_str().expect("test paths are text");
+    let id = format!("0={}", cluster.raft_address_of(0));
+    cluster.run(&[
+        "cluster", "snapshot", "restore", BACKUP, "--dir", dir, "--id", &id,
+    ]);
+    cluster.restart_master(0);
+}
+
+fn submit(cluster: &Cluster, value: u32, output: &str, flags: &[&str]) -> String {
+    let query = format!("select {value} as n");
+    let place = format!("file://{}", cluster.path(output).display());
+    let line = ["sql", &query, "--output", &place, "--detach"];
+    cluster.submit_line(&[&line, flags].concat())
+}
+
+fn append(cluster: &Cluster, value: u32) -> String {
+    submit(
+        cluster,
+        value,
+        "table",
+        &["--parts-format", "delta", "--append"],
+    )
+}
+
+fn overwrite(cluster: &Cluster, value: u32) -> String {
+    submit(
+        cluster,
+        value,
+        "folder",
+        &["--parts-format", "csv", "--overwrite"],
+    )
+}
+
+fn values(cluster: &Cluster, place: &str) -> String {
+    let query = format!("select n from '{place}' order by n");
+    let rows = cluster.run(&["sql", "--cluster", "embedded", &query]);
+    String::from_utf8(rows)
+        .expect("it is text")
+        .replace('\n', " ")
+}
+
+fn assert_fails(cluster: &Cluster, id: &str, reason: &str) {
+    let ended = cluster.vivat(&["job", "wait", id]);
+    let text = describe(&ended);
+    assert!(!ended.status.success() && text.contains(reason), "{text}");
+}
+
+#[test]
+fn jobs_of_a_backup_commit_once_and_new_ones_are_not_taken_for_their_namesakes() {
+    let mut cluster = Cluster::start(Shape {
+        workers: 0,
+        ..Shape::ONE_MASTER
+    });
+    fs::write(cluster.path("keeps-the-folder-from-looking-unmounted"), "").expect("it is ours");
+    let queued = [append(&cluster, 1), overwrite(&cluster, 1)];
+    cluster.run(&["cluster", "snapshot", "save", BACKUP]);
+    cluster.add_worker();
+    for id in &queued {
+        cluster.await_success(id);
+    }
+    cluster.await_success(&overwrite(&cluster, 2));
+
+    restore(&mut cluster);
+    cluster.await_success(&queued[0]);
+    assert_fails(&cluster, &queued[1], "the masters come from a backup");
+    assert_eq!(values(&cluster, "folder"), "n 2 ");
+    let new = [append(&cluster, 3), overwrite(&cluster, 3)];
+    for id in &new {
+        cluster.await_success(id);
+    }
+
+    restore(&mut cluster);
+    assert_eq!([append(&cluster, 4), overwrite(&cluster, 4)], new);
+    cluster.await_success(&queued[0]);
+    cluster.await_success(&new[0]);
+    assert_fails(&cluster, &new[1], "an earlier job with the same number");
+    assert_eq!(values(&cluster, "table"), "n 1 3 4 ");
+}
