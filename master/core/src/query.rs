@@ -56,6 +56,23 @@ fn download_sources(state: &State, job: &Job, reader: WorkerId) -> Vec<DownloadS
         .collect()
 }
 
+/// Returns the details that go with the grant of a task to a worker.
+fn grant_details(state: &State, job: &Job, task: TaskId, worker: WorkerId) -> Details {
+    let mut details = Details::default();
+    if matches!(task.kind, TaskKind::Plan | TaskKind::Commit) {
+        details = job.details();
+        // Below that level, a restore cannot mark its jobs.
+        if state.level() >= Level::V0_5 {
+            let submitted_at_ms = job.submitted_at_ms;
+            details.add(&JobOrigin { submitted_at_ms });
+        }
+    }
+    details.extend(grant_terms(state, job, task, worker));
+    details.extend(download_sources(state, job, worker));
+    details.extend(job.reported.planned::<SideFilePin>());
+    details
+}
+
 /// Returns what a worker needs to run a granted attempt; `None` if the attempt is not granted.
 #[must_use]
 pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
@@ -72,18 +89,7 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
         .find(|running| running.number == attempt.number)?;
     let round = active.round();
     let has_stages = job.has_stages(round.id);
-    let mut details = if matches!(kind, TaskKind::Plan | TaskKind::Commit) {
-        job.details()
-    } else {
-        Details::default()
-    };
-    if matches!(kind, TaskKind::Plan | TaskKind::Commit) && state.level() >= Level::V0_5 {
-        let submitted_at_ms = job.submitted_at_ms;
-        details.add(&JobOrigin { submitted_at_ms });
-    }
-    details.extend(grant_terms(state, job, attempt.task, granted.worker.worker));
-    details.extend(download_sources(state, job, granted.worker.worker));
-    details.extend(job.reported.planned::<SideFilePin>());
+    let details = grant_details(state, job, attempt.task, granted.worker.worker);
     let work = match kind {
         TaskKind::Plan if has_stages => Work::PlanStages(PlanWork {
             datasets: job.datasets.clone(),

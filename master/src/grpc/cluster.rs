@@ -14,7 +14,6 @@ use vivat_proto::v1::cluster_service_server::ClusterService;
 use vivat_proto::v1::save_snapshot_response::Part as SnapshotPart;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{Seat, WorkerId};
-use vivat_shared::view::WorkerState;
 
 use super::{Services, opened, status};
 use crate::http::worker_counts;

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 use vivat_core::command::not_yours;
 use vivat_core::command::{Command, DataCommand, DatasetSeal, Rejection, Reply, ShareCommand};
 use vivat_core::placement::{CopyOrder, shortages};
-use vivat_core::state::{Dataset, Worker};
+use vivat_core::state::{Dataset, Occasion};
 use vivat_core::{Level, State, query};
 use vivat_identity::BlockRight;
 use vivat_proto::convert::dataset::open_from_wire;
@@ -102,7 +102,9 @@ impl DataService for Services {
         });
         if pipelines.iter().any(Vec::is_empty) || pipelines.is_empty() {
             let raft = leader.raft();
-            let has_workers = raft.read(|state| state.workers().any(Worker::accepts_work));
+            let is_live =
+                |state: &State| state.reliance().runners(Occasion::LastResort).count() > 0;
+            let has_workers = raft.read(is_live);
             return Err(no_room(request.block_bytes, has_workers));
         }
         let ticket = self.write_ticket(&caller, dataset)?;

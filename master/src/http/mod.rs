@@ -225,7 +225,7 @@ fn workers(state: &State) -> Vec<(&'static str, u64)> {
 pub(crate) fn worker_counts(state: &State) -> [u64; 4] {
     let mut counts = [0; 4];
     for worker in state.workers() {
-        let position = match vivat_core::view::worker_state(state, worker).0 {
+        let position = match view::worker_state(state, worker).0 {
             WorkerState::Live => 0,
             WorkerState::Draining => 1,
             WorkerState::Lost => 2,

@@ -286,6 +286,7 @@ impl World {
 }
 
 /// Converts a request into the commands to propose.
+#[expect(clippy::too_many_lines, reason = "it has one arm for each request")]
 fn to_propose(body: Request) -> (Question, Vec<Command>) {
     let command = match body {
         Request::Register { info, crashed } => {

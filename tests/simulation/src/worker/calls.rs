@@ -181,6 +181,7 @@ impl World {
         self.call(at, Pending::Report, body);
     }
 
+    #[expect(clippy::too_many_lines, reason = "it has one arm for each answer")]
     pub fn on_worker_response(&mut self, at: MachineAt, life: u32, call: CallId, body: Response) {
         if self.machines[at].life != life {
             return;
