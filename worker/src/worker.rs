@@ -265,7 +265,8 @@ impl WorkerHandle {
     }
 
     /// Hands what only this worker has to others, and then shuts it down. Its attempts get half of
-    /// the time, and those that must not be repeated three quarters. Returns after `within` at the latest, whatever is left.
+    /// the time, and those that must not be repeated two thirds. Returns after `within` at the
+    /// latest, whatever is left.
     pub async fn leave(self, within: Duration) {
         let (leader, registered) = (self.leader.clone(), self.registered.clone());
         self.end_after(leave(&leader, &registered, handover_time(within)), within)

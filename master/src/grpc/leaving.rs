@@ -1,5 +1,5 @@
-//! `LeaveCluster`: takes a worker one step further, and tells it what still keeps it. `RemoveWorker`
-//! asks the same about a lost one.
+//! `LeaveCluster`: takes a worker one step further, and tells it what still keeps it.
+//! `RemoveWorker` asks the same about a lost one.
 
 use tonic::Status;
 use vivat_core::command::Rejection;

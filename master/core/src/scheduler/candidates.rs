@@ -15,8 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::capacity::{Capacities, Rank, TaskRequest};
 use super::permission::{self, has_resources};
-use super::second_opinion::Question;
-use super::second_opinion::rests;
+use super::second_opinion::{Question, rests};
 use super::stalls::stalling;
 use crate::state::{Lane, Worker};
 

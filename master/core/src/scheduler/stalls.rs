@@ -14,7 +14,7 @@ use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 
 use super::LivenessView;
 use super::permission::suits;
-use super::second_opinion::avoided;
+use super::second_opinion::{Question, avoided};
 use crate::command::Grant;
 use crate::level::Level;
 use crate::state::running_limit::GrantBudget;
@@ -162,18 +162,20 @@ impl<'a> RescueRun<'a> {
             Some(_) => return None,
         }
 
-        // A worker on which the task has failed is better than none, unless it lacks what the task
-        // needs.
+        // A worker on which the task has failed is better than none. One that lacks what the task
+        // needs gets it only when the wait for a second opinion is over.
+        let is_asked = Question::new(self.state, self.liveness, job, task).is_some();
         let failed_on = avoided(active, task);
         let can_help = |other: &&Worker| {
-            active.opinions.given_by(task, other.id).is_none()
+            !(is_asked && active.opinions.given_by(task, other.id).is_some())
                 && !self.stalling.contains(&other.id)
                 && self.has_room(other, task)
         };
         let others = self.others(job, task, worker.worker).filter(can_help);
         let other = others.min_by_key(|other| {
             let load = other.held() * 100 / other.info.slots.max(1);
-            (failed_on.contains(&other.id), load)
+            let has_missed = active.opinions.given_by(task, other.id).is_some();
+            (has_missed, failed_on.contains(&other.id), load)
         });
         let may_move =
             other.is_some() && !stillness.is_past_recall && table.moves(task.index) < MOVES_MAX;

@@ -10,7 +10,7 @@
 //! | a failure | its commands must not be repeated | the failure counts as usual |
 //! | a failure | this worker has failed on the task before | the same |
 //! | a failure | no other worker could run the task | the same; `--keep-going` tries once more |
-//! | a failure | another has failed on the same thing, and the planner need not be asked | the same |
+//! | a failure | another has failed on that, and the planner need not be asked | the same |
 //! | a failure | none of these | another worker gets the task |
 //! | nothing at a place | another has found nothing there, too | the plan goes on |
 //! | nothing at a place | it is the first time, and another could look | another worker plans |

@@ -13,7 +13,7 @@ use vivat_shared::notify::Notify;
 use vivat_shared::secrets::{self, Announcement};
 use vivat_shared::task_settings::SECRETS;
 
-use super::{Job, State, Worker};
+use super::{Job, Occasion, Reliance, State, Worker};
 
 /// The newest announcement of a worker's epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -64,6 +64,18 @@ impl Worker {
 }
 
 impl State {
+    /// Returns what the log alone says about relying on workers.
+    #[must_use]
+    pub fn reliance(&self) -> Reliance<'_> {
+        Reliance::from_log(self)
+    }
+
+    /// Returns true if `apply` lets a worker take new tasks of a job: it also has its secrets.
+    pub(crate) fn may_grant_to(&self, worker: &Worker, job: &Job) -> bool {
+        self.reliance()
+            .would_run_for(worker, job, Occasion::LastResort)
+    }
+
     /// Returns the workers that have made an announcement, grouped by it.
     #[must_use]
     pub fn workers_by_secrets(&self) -> BTreeMap<&Arc<Announcement>, Vec<&Worker>> {

@@ -180,7 +180,9 @@ impl World {
             let Some(worker) = self.machines[machine].worker else {
                 continue;
             };
-            if self.can_fetch(at, machine) && !workers.contains(&worker) {
+            // A task that reports has written its own copy, even if the disk hangs by now.
+            let is_written = machine == at || self.can_fetch(at, machine);
+            if is_written && !workers.contains(&worker) {
                 self.machines[machine].blocks.insert(id, summary);
                 workers.push(worker);
             }

@@ -1,6 +1,6 @@
 //! Answers "may I rely on this worker?". Only this module can read the single states of a worker.
 //!
-//! | The worker | Its copy lasts | Its data can be read | It may get data | It would run | It is capacity |
+//! | The worker | Copy lasts | Can be read | May get data | Would run | Is capacity |
 //! |---|---|---|---|---|---|
 //! | is healthy or impaired | yes | yes | yes | extra work | yes |
 //! | is lost | no | no | no | nothing | no |
@@ -138,25 +138,16 @@ pub struct Reliance<'a> {
     observed: &'a Observed,
 }
 
-impl State {
-    /// Returns what the log alone says about relying on workers.
-    #[must_use]
-    pub fn reliance(&self) -> Reliance<'_> {
-        Reliance::new(self, &NOTHING_OBSERVED)
-    }
-
-    /// Returns true if `apply` lets a worker take new tasks of a job.
-    pub(crate) fn may_grant_to(&self, worker: &Worker, job: &Job) -> bool {
-        self.reliance()
-            .would_run_for(worker, job, Occasion::LastResort)
-    }
-}
-
 impl<'a> Reliance<'a> {
     /// Answers from the log, and from what the leader has observed.
     #[must_use]
     pub fn new(state: &'a State, observed: &'a Observed) -> Self {
         Self { state, observed }
+    }
+
+    /// Answers from the log alone.
+    pub(super) fn from_log(state: &'a State) -> Self {
+        Self::new(state, &NOTHING_OBSERVED)
     }
 
     /// Does a copy on this worker count towards the wanted ones, so that another may go?
