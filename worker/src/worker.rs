@@ -427,7 +427,7 @@ fn open_blocks(
             let driver = ScrubDriver::start(store, config.scrub_bytes_per_second);
             Some(driver.map_err(StartError::Thread)?)
         }
-        Threads::Own | Threads::Callers => None,
+        Threads::Own | Threads::Callers(_) => None,
     };
     Ok((blocks, scrub))
 }
@@ -441,7 +441,7 @@ fn start_slots(
 ) -> Result<Vec<Thread<()>>, StartError> {
     match environment.threads {
         Threads::Own => slots.start().map_err(StartError::Thread),
-        Threads::Callers => {
+        Threads::Callers(_) => {
             slots.start_async(tasks.clone(), pace);
             Ok(Vec::new())
         }

@@ -480,7 +480,7 @@ mod tests {
             }
             looks
         });
-        let mut machine = Machine::new(shared, Arc::new(Ahead), Threads::Callers);
+        let mut machine = Machine::new(shared, Arc::new(Ahead), Threads::Callers(None));
         let mut state = State::new();
         for index in 1..=SNAPSHOTS {
             state.note_index(index);

@@ -78,7 +78,7 @@ impl Node {
     /// Returns a [`StartError`].
     pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
         settings::validate(&config.timing, &config.limits).map_err(StartError::Config)?;
-        if config.environment.threads == Threads::Callers {
+        if matches!(config.environment.threads, Threads::Callers(_)) {
             let handle = start(config).await?;
             let runtime = None;
             return Ok(Self { handle, runtime });

@@ -96,7 +96,7 @@ async fn learner(log: RaftLog) -> OurRaft {
     let following = Arc::new(Following::new(timing.lease()));
     let network = Network::new(ClusterId(1), Arc::new(peers), following, timing.lease());
     let snapshots = Arc::new(Memory::default());
-    let machine = Machine::new(Arc::new(Shared::new()), snapshots, Threads::Callers);
+    let machine = Machine::new(Arc::new(Shared::new()), snapshots, Threads::Callers(None));
     let raft = OurRaft::build(1, Arc::new(config), network, log, machine).await;
     let raft = raft.unwrap();
     raft.run();

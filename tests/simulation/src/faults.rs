@@ -7,6 +7,7 @@ use crate::leader::{LEASE_MS, admin};
 use crate::master::Condition;
 use crate::recipe::{Fault, Feature};
 use crate::restore;
+use crate::strikes::Strike;
 use crate::worker::{Leaving, MachineFaults, Mount, leaving};
 use crate::world::World;
 
@@ -15,14 +16,21 @@ impl World {
         if !self.faulty {
             return;
         }
-        let gap_ms = self.env.dice.within(50..=self.recipe.gap_max_ms);
+        let drawn = Strike {
+            at_ms: self.env.now_ms,
+            gap_ms: self.env.dice.within(50..=self.recipe.gap_max_ms),
+            machine: self.env.dice.index(self.machines.len()),
+            master: self.env.dice.index(self.masters.len()),
+            fault: self.recipe.next_fault(&mut self.env.dice),
+        };
+        let (gap_ms, strike) = self.strikes.take(drawn);
         self.env.after(gap_ms, Event::Fault);
-        let machine = self.env.dice.index(self.machines.len());
-        let master = self.env.dice.index(self.masters.len());
-        let fault = self.recipe.next_fault(&mut self.env.dice);
-        self.env
-            .say(|| format!("{fault:?} at seat {master} or machine {machine}"));
-        self.strike(fault, master, machine);
+        if let Some(strike) = strike {
+            self.env.say(|| strike.to_string());
+            // A run with fewer faults may have added fewer machines.
+            let machine = strike.machine % self.machines.len();
+            self.strike(strike.fault, strike.master, machine);
+        }
     }
 
     #[expect(clippy::too_many_lines, reason = "it has one arm for each fault")]

@@ -25,44 +25,57 @@ mod raft;
 mod recipe;
 mod restore;
 mod stages;
+mod strikes;
 mod truth;
 mod upload;
 mod worker;
 mod world;
 
-use std::collections::BTreeSet;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 pub use evidence::{Evidence, Fact};
 pub use oracle::Violation;
+pub use strikes::{Pairs, Strikes};
 pub use world::Run;
+use world::World;
 
-/// Runs a seed. A panic in the core counts as a violation.
+/// Runs a seed.
 #[must_use]
 pub fn run(seed: u64, traced: bool) -> Run {
-    let result = catch_unwind(AssertUnwindSafe(|| world::World::run(seed, traced)));
-    result.unwrap_or_else(|panic| {
-        let message = panic
-            .downcast_ref::<String>()
-            .cloned()
-            .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
-            .unwrap_or_default();
-        Run {
-            violation: Some(Violation::new("panic", message)),
-            evidence: Evidence::default(),
-            commands: BTreeSet::new(),
-            trace: String::new(),
-            entries: 0,
-            took_ms: 0,
-        }
-    })
+    World::run(seed, Strikes::default(), traced)
 }
 
-/// Describes a failure: the seed, what is wrong, and the command that replays it.
+/// Runs a seed with only some of its faults, which have the numbers that [`shrink`] gives them.
+#[must_use]
+pub fn run_only(seed: u64, numbers: &[usize], traced: bool) -> Run {
+    World::run(seed, run(seed, false).strikes.only(numbers), traced)
+}
+
+/// Leaves out faults of a seed for as long as its run stays of interest. Returns the last such run,
+/// from which no single fault can be taken.
+#[must_use]
+pub fn shrink(seed: u64, is_of_interest: impl Fn(&Run) -> bool) -> Run {
+    let mut best = run(seed, false);
+    let mut length = best.strikes.numbers().len();
+    while length > 0 {
+        let numbers = best.strikes.numbers();
+        let without = |left_out: &[usize]| {
+            let mut kept = numbers.clone();
+            kept.retain(|number| !left_out.contains(number));
+            World::run(seed, best.strikes.only(&kept), false)
+        };
+        let smaller = numbers.chunks(length).map(without).find(&is_of_interest);
+        match smaller {
+            Some(smaller) => best = smaller,
+            None => length /= 2,
+        }
+    }
+    best
+}
+
+/// Describes a failure: the seed, what is wrong, and the command that shrinks it.
 #[must_use]
 pub fn describe(seed: u64, violation: &Violation) -> String {
     format!(
-        "seed={seed} {}: {}\n  target/debug/vivat-simulation replay {seed}",
+        "seed={seed} {}: {}\n  target/debug/vivat-simulation shrink {seed}",
         violation.id, violation.detail
     )
 }

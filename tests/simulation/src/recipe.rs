@@ -8,7 +8,7 @@ use vivat_core::Level;
 use crate::prng::Prng;
 
 /// Something that happens at a random time, to a random master or machine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     DeposeLeader,
     KillLeader,
@@ -69,6 +69,9 @@ pub enum Feature {
     Requests,
 }
 
+/// The faults of every run.
+const STEADY_FAULTS: [Fault; 2] = [Fault::Recover, Fault::ChangeFaultRates];
+
 /// The faults that a cluster of any level survives, with their weights.
 const FAULTS: [(Fault, u64); 19] = [
     (Fault::DeposeLeader, 2),
@@ -120,6 +123,12 @@ const FEATURES: [(Feature, u64); 7] = [
     (Feature::Requests, 300),
 ];
 
+/// Returns every fault. The compiler reports a variant that is in none of the lists.
+pub fn all_faults() -> BTreeSet<Fault> {
+    let drawn = FAULTS.iter().chain(&NEWER_FAULTS).map(|(fault, _)| *fault);
+    drawn.chain(STEADY_FAULTS).collect()
+}
+
 /// The ingredients of one run.
 #[derive(Debug)]
 pub struct Recipe {
@@ -133,7 +142,7 @@ pub struct Recipe {
 impl Recipe {
     pub fn draw(dice: &mut Prng, level: Level) -> Self {
         let mut recipe = Self {
-            faults: vec![Fault::Recover, Fault::ChangeFaultRates],
+            faults: STEADY_FAULTS.to_vec(),
             features: BTreeSet::new(),
             gap_max_ms: [1_300, 1_300, 4_000][dice.index(3)],
         };

@@ -2,6 +2,7 @@
 //! last.
 
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use vivat_core::Level;
 use vivat_core::limits::RETURN_WAIT_MS;
@@ -16,6 +17,7 @@ use crate::master::Master;
 use crate::oracle::{Disks, Oracle, Violation};
 use crate::raft::Raft;
 use crate::recipe::Recipe;
+use crate::strikes::Strikes;
 use crate::truth::{self, Waits};
 use crate::upload::Upload;
 use crate::worker::{Machine, Outside};
@@ -45,6 +47,8 @@ pub struct Run {
     pub evidence: Evidence,
     /// The names of the commands that its log has had.
     pub commands: BTreeSet<String>,
+    /// The faults that were injected.
+    pub strikes: Strikes,
     /// Everything that happened, one line each, if the run was traced.
     pub trace: String,
     /// Entries in the log.
@@ -67,6 +71,7 @@ pub struct World {
     /// The level that all masters of this run can read.
     pub level: Level,
     pub recipe: Recipe,
+    pub strikes: Strikes,
     pub outside: Outside,
     /// The oracle at the time of a backup. It has the state.
     pub backup: Option<Oracle>,
@@ -86,7 +91,7 @@ pub struct World {
 }
 
 impl World {
-    fn new(seed: u64, traced: bool) -> Self {
+    fn new(seed: u64, strikes: Strikes, traced: bool) -> Self {
         let mut env = Environment::new(seed, traced);
         // Clusters stay at older levels during an upgrade.
         let level = match seed % 8 {
@@ -107,6 +112,7 @@ impl World {
             oracle: Oracle::default(),
             level,
             recipe,
+            strikes,
             outside: Outside::default(),
             backup: None,
             waits: Waits::default(),
@@ -153,22 +159,14 @@ impl World {
         self.start_machine(at);
     }
 
-    /// Runs a seed to its end, or to the first violation.
-    pub fn run(seed: u64, traced: bool) -> Run {
-        let mut world = Self::new(seed, traced);
-        let mut events = 0_u64;
-        while world.oracle.violation().is_none() {
-            events += 1;
-            let Some(event) = world.env.next().filter(|_| events < EVENTS_MAX) else {
-                world
-                    .oracle
-                    .report(Violation::new("L1", "events without an end".to_owned()));
-                break;
-            };
-            world.handle(event);
-            if world.is_over() {
-                break;
-            }
+    /// Runs a seed to its end, or to the first violation. A panic in the core counts as one.
+    pub fn run(seed: u64, strikes: Strikes, traced: bool) -> Run {
+        let mut world = Self::new(seed, strikes, traced);
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| world.handle_all())) {
+            let message = panic.downcast_ref::<String>().cloned();
+            let message = message.or_else(|| panic.downcast_ref::<&str>().map(|&text| text.into()));
+            let violation = Violation::new("panic", message.unwrap_or_default());
+            world.oracle.report(violation);
         }
         let violation = world.oracle.violation().cloned();
         if let Some(violation) = &violation {
@@ -178,9 +176,26 @@ impl World {
             violation,
             evidence: world.env.evidence.clone(),
             commands: world.env.command_names(),
+            strikes: world.strikes,
             entries: world.raft.log.len() as u64,
             took_ms: world.env.now_ms,
             trace: world.env.into_trace(),
+        }
+    }
+
+    fn handle_all(&mut self) {
+        let mut events = 0_u64;
+        while self.oracle.violation().is_none() {
+            events += 1;
+            let Some(event) = self.env.next().filter(|_| events < EVENTS_MAX) else {
+                self.oracle
+                    .report(Violation::new("L1", "events without an end".to_owned()));
+                break;
+            };
+            self.handle(event);
+            if self.is_over() {
+                break;
+            }
         }
     }
 

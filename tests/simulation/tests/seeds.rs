@@ -10,13 +10,13 @@ use std::sync::Mutex;
 use serde::Deserialize;
 use serde::de::value::{self, StrDeserializer};
 use vivat_core::command::Command;
-use vivat_simulation::{Evidence, Fact, describe, run};
+use vivat_simulation::{Evidence, Fact, Pairs, Run, describe, run, run_only, shrink};
 use vivat_testkit::seeds::{of_simulation, side_by_side};
 
 /// Number of seeds in a run. `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED`
 /// sets the first seed.
 const SEEDS: u64 = 200;
-/// This many seeds must cover every fault at least once.
+/// This many seeds must cover every fact, and every pair of faults, at least once.
 const WHOLE_SEEDS: u64 = 5_000;
 /// One of this many seeds is run twice, up to a maximum.
 const REPEATED_SHARE: usize = 10;
@@ -37,6 +37,7 @@ const NEVER_GENERATED: [(&str, &str); 1] = [(
 #[derive(Default)]
 struct Findings {
     evidence: Evidence,
+    pairs: Pairs,
     commands: BTreeSet<String>,
     failures: Vec<String>,
 }
@@ -48,6 +49,7 @@ fn run_all(seeds: Range<u64>) -> Findings {
         let run = run(seed, false);
         let mut findings = findings.lock().unwrap();
         findings.evidence.add(&run.evidence);
+        findings.pairs.add(&run.strikes);
         findings.commands.extend(run.commands);
         let failure = run.violation.map(|violation| describe(seed, &violation));
         findings.failures.extend(failure);
@@ -70,9 +72,11 @@ fn no_seed_breaks_an_invariant_or_leaves_a_job_without_an_end() {
     let count = seeds.end - seeds.start;
     let Findings {
         evidence,
+        pairs,
         commands,
         failures,
     } = run_all(seeds);
+    println!("{evidence}\n{pairs}");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     if count >= SEEDS {
         assert!(evidence.count(Fact::JobWaitedForOwnerLimit) > 0);
@@ -88,6 +92,8 @@ fn no_seed_breaks_an_invariant_or_leaves_a_job_without_an_end() {
     if count >= WHOLE_SEEDS {
         let missing = evidence.missing();
         assert!(missing.is_empty(), "never happened: {missing:?}");
+        let missing = pairs.missing();
+        assert!(missing.is_empty(), "never met: {missing:?}");
     }
 }
 
@@ -102,6 +108,27 @@ fn same_seed_gives_the_same_run_to_the_byte() {
         assert!(once.trace == again.trace, "seed={seed} differs from itself");
         assert_eq!(once.evidence, again.evidence, "seed={seed}");
     }
+}
+
+#[test]
+fn run_shrinks_to_the_faults_that_matter_and_can_be_repeated() {
+    let has_both = |run: &Run| {
+        let facts = [Fact::DiskHung, Fact::MountLost];
+        facts.iter().all(|fact| run.evidence.count(*fact) > 0)
+    };
+    let seed = (0..SEEDS).find(|seed| has_both(&run(*seed, false)));
+    let seed = seed.unwrap();
+    assert!(run(seed, false).strikes.numbers().len() > 2);
+
+    let shrunk = shrink(seed, has_both);
+
+    let numbers = shrunk.strikes.numbers();
+    assert_eq!(numbers.len(), 2, "{}", shrunk.strikes);
+    assert_eq!(run_only(seed, &numbers, false).evidence, shrunk.evidence);
+    let mut pairs = Pairs::default();
+    let all = pairs.missing().len();
+    pairs.add(&shrunk.strikes);
+    assert_eq!(pairs.missing().len(), all - 1);
 }
 
 #[test]

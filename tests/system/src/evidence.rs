@@ -19,6 +19,8 @@ vivat_testkit::facts! {
     SyncStalled,
     WorkerCrashed,
     WorkerLostItsDisk,
+    WorkerDiskHung,
+    WorkerDiskHungForGood,
     WorkerCut,
     WorkerCutFromWorkers,
     WorkerWokeLate,

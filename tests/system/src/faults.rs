@@ -7,7 +7,7 @@ use vivat_testkit::dice::Dice;
 
 use crate::disk::SimulatedDisk;
 use crate::evidence::Fact;
-use crate::hosts::{MASTERS, master_name, worker_name};
+use crate::hosts::{MASTERS, master_name, worker_disk, worker_name};
 use crate::links::{Links, Wrong};
 use crate::town::Town;
 
@@ -18,6 +18,7 @@ enum Undo {
     StartMaster(u32),
     StartWorker(u32),
     Unstall(u32),
+    FreeWorkerDisk(u32),
     /// A flapping link changes again, this many more times.
     Flap(u32, u32),
     /// The new leader crashes too.
@@ -31,9 +32,11 @@ impl Undo {
     fn is_another_fault(&self) -> bool {
         match self {
             Self::Flap(..) | Self::CrashLeaderAgain | Self::PowerOff(_) => true,
-            Self::Mend(..) | Self::StartMaster(_) | Self::StartWorker(_) | Self::Unstall(_) => {
-                false
-            }
+            Self::Mend(..)
+            | Self::StartMaster(_)
+            | Self::StartWorker(_)
+            | Self::Unstall(_)
+            | Self::FreeWorkerDisk(_) => false,
         }
     }
 }
@@ -115,6 +118,7 @@ impl Faults {
                     sim.bounce(worker_name(number).as_str());
                 }
                 Undo::Unstall(seat) => self.disks[seat as usize].stall(Duration::ZERO),
+                Undo::FreeWorkerDisk(number) => worker_disk(number).set_hanging(false),
                 Undo::Flap(seat, left) => self.flap(sim, seat, left),
                 Undo::CrashLeaderAgain => {
                     if let Some(leader) = self.leader() {
@@ -179,7 +183,7 @@ impl Faults {
     }
 
     fn strike(&mut self, sim: &mut Sim<'_>) {
-        match self.dice.up_to(19) {
+        match self.dice.up_to(20) {
             0..=2 => {
                 let (seat, _) = self.leader_rather();
                 self.crash_master(sim, seat, false);
@@ -203,6 +207,7 @@ impl Faults {
             16 => self.hold(sim),
             17 => self.slow(sim),
             18 => self.stall_disk(),
+            19 => self.hang_worker_disk(),
             _ => self.jump(),
         }
     }
@@ -421,6 +426,14 @@ impl Faults {
             let end = self.after(200, 3_000);
             self.pending.push((end, Undo::PowerOff(seat)));
         }
+    }
+
+    fn hang_worker_disk(&mut self) {
+        self.town.note(Fact::WorkerDiskHung);
+        let (number, until) = (self.some_worker(), self.after(1_000, 20_000));
+        self.town.tell(format_args!("the disk of w{number} hangs"));
+        worker_disk(number).set_hanging(true);
+        self.pending.push((until, Undo::FreeWorkerDisk(number)));
     }
 
     fn jump(&mut self) {

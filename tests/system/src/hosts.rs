@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use vivat_ground::{Environment, Threads, WallClock};
+use vivat_ground::{DiskSwitch, Environment, Threads, WallClock};
 use vivat_master::config::{Listen, MasterConfig};
 use vivat_master::process::Master;
 use vivat_master::raft::RaftLimits;
@@ -21,6 +21,8 @@ use crate::{network, random_keys, staged};
 pub const MASTERS: u32 = 3;
 /// The port of a master for clients and workers.
 pub const CLIENT_PORT: u16 = 7000;
+/// The most workers in a run.
+pub const WORKERS_MAX: u32 = 3;
 const RAFT_PORT: u16 = 7001;
 const SEGMENT_PORT: u16 = 7100;
 
@@ -40,6 +42,14 @@ static CATALOGUE: LazyLock<Vec<ProgramEntry>> = LazyLock::new(|| {
     ]
     .concat()
 });
+
+/// Each run is a process of its own, so these belong to one run.
+static WORKER_DISKS: LazyLock<[DiskSwitch; WORKERS_MAX as usize]> = LazyLock::new(Default::default);
+
+/// Returns the switch of a worker's disk.
+pub fn worker_disk(number: u32) -> &'static DiskSwitch {
+    &WORKER_DISKS[number as usize]
+}
 
 /// Returns the name of a master's host.
 pub fn master_name(seat: u32) -> String {
@@ -82,7 +92,7 @@ pub async fn master(seat: u32, disk: SimulatedDisk, town: Town) -> turmoil::Resu
     let clock = town.clone();
     config.environment = Environment {
         transport: network::transport(&name, &town),
-        threads: Threads::Callers,
+        threads: Threads::Callers(None),
         clock: WallClock::telling(move || clock.wall_clock_ms(seat)),
     };
     let mut master = match Master::start(config).await {
@@ -112,7 +122,7 @@ pub async fn worker(number: u32, town: Town) -> turmoil::Result {
     config.listen = vivat_worker::Listen::Other(network::listen(&name, SEGMENT_PORT).await?);
     config.environment = Environment {
         transport: network::transport(&name, &town),
-        threads: Threads::Callers,
+        threads: Threads::Callers(Some(worker_disk(number))),
         clock: WallClock::default(),
     };
     config.pace = || Duration::from_millis(rand::random_range(PACE_MS.0..=PACE_MS.1));

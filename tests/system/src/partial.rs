@@ -1,8 +1,8 @@
 //! Breaks one worker by halves, in the seeds that have no other faults.
 //!
-//! The worker reaches the masters, but no other worker. In half of these runs it also wakes up
-//! late: its packets to the masters wait for longer than its lease, and then arrive. The cut lasts
-//! until the leader has named the worker and all jobs have ended.
+//! The worker reaches the masters. But it reaches no other worker, or its disk hangs. In half of
+//! these runs it also wakes up late: its packets to the masters wait for longer than its lease, and
+//! then arrive. The fault lasts until the leader has named it and all jobs have ended.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use vivat_shared::health::{Health, HealthCause, HealthStatus};
 use vivat_testkit::dice::Dice;
 
 use crate::evidence::Fact;
-use crate::hosts::{MASTERS, master_name, worker_name};
+use crate::hosts::{MASTERS, WORKERS_MAX, master_name, worker_disk, worker_name};
 use crate::links::{Links, Wrong};
 use crate::town::Town;
 
 /// The leader needs two workers that reach each other to blame a third.
-pub const WORKERS: u32 = 3;
-/// One of this many seeds has partial faults.
+pub const WORKERS: u32 = WORKERS_MAX;
+/// Of this many seeds, one cuts a worker off and one makes its disk hang.
 const SEED_SHARE: u64 = 8;
 /// Time between two looks at the workers' health.
 const LOOK: Duration = Duration::from_millis(250);
@@ -26,6 +26,7 @@ const LOOK: Duration = Duration::from_millis(250);
 #[derive(Debug, Clone, Copy)]
 enum Action {
     CutOff,
+    HangDisk,
     FallAsleep,
     WakeUp,
 }
@@ -35,9 +36,11 @@ pub struct PartialFaults {
     town: Town,
     links: Links,
     bad_worker: u32,
+    /// What is really wrong with it.
+    cause: HealthCause,
     pending: Vec<(Duration, Action)>,
     looked: Duration,
-    /// The leader has left the bad worker out, because it is unreachable.
+    /// The leader has left the bad worker out, for that cause.
     pub was_named: bool,
     /// The leader has given it work again after that.
     pub has_returned: bool,
@@ -48,19 +51,29 @@ pub struct PartialFaults {
 impl PartialFaults {
     /// Returns true if a seed has partial faults.
     pub fn are_in(seed: u64) -> bool {
-        seed % SEED_SHARE == 1
+        Self::lasting_fault(seed).is_some()
     }
 
-    /// Chooses the worker and the times.
-    pub fn new(seed: u64, mut dice: Dice, town: Town) -> Self {
+    fn lasting_fault(seed: u64) -> Option<(Action, HealthCause)> {
+        match seed % SEED_SHARE {
+            1 => Some((Action::CutOff, HealthCause::Unreachable)),
+            5 => Some((Action::HangDisk, HealthCause::Disk)),
+            _ => None,
+        }
+    }
+
+    /// Chooses the worker and the times. Returns `None` if the seed has no partial faults.
+    pub fn new(seed: u64, mut dice: Dice, town: Town) -> Option<Self> {
+        let (fault, cause) = Self::lasting_fault(seed)?;
         let ms = Duration::from_millis;
-        let mut pending = vec![(ms(dice.between(1_000, 5_000)), Action::CutOff)];
+        let mut pending = vec![(ms(dice.between(1_000, 5_000)), fault)];
         if dice.chance(50) {
             let asleep = ms(dice.between(2_000, 8_000));
             let awake = asleep + ms(dice.between(5_000, 9_000));
             pending.extend([(asleep, Action::FallAsleep), (awake, Action::WakeUp)]);
         }
-        Self {
+        Some(Self {
+            cause,
             links: Links::new(town.clone()),
             town,
             bad_worker: u32::try_from(dice.up_to(u64::from(WORKERS - 1))).unwrap_or(0),
@@ -69,7 +82,7 @@ impl PartialFaults {
             was_named: false,
             has_returned: false,
             awaits_return: (seed / SEED_SHARE) % 2 == 1,
-        }
+        })
     }
 
     /// Does what is due.
@@ -85,15 +98,16 @@ impl PartialFaults {
         }
     }
 
-    /// Returns true if nothing but the cut is left.
-    pub fn is_only_cut_off(&self) -> bool {
+    /// Returns true if nothing but the lasting fault is left.
+    pub fn is_settled(&self) -> bool {
         self.pending.is_empty()
     }
 
-    /// Ends the cut.
+    /// Ends the lasting fault.
     pub fn mend(&mut self, sim: &mut Sim<'_>) {
         let name = worker_name(self.bad_worker);
-        self.town.tell(format_args!("{name} reaches all workers"));
+        self.town.tell(format_args!("{name} is mended"));
+        worker_disk(self.bad_worker).set_hanging(false);
         for other in self.other_workers() {
             self.links.mend(sim, &name, &other, Wrong::Forth);
             self.links.mend(sim, &name, &other, Wrong::Back);
@@ -110,6 +124,10 @@ impl PartialFaults {
                     self.links.break_link(sim, &name, &other, Wrong::Forth);
                     self.links.break_link(sim, &name, &other, Wrong::Back);
                 }
+            }
+            Action::HangDisk => {
+                self.town.note(Fact::WorkerDiskHungForGood);
+                worker_disk(self.bad_worker).set_hanging(true);
             }
             Action::FallAsleep => {
                 for master in (0..MASTERS).map(master_name) {
@@ -152,7 +170,7 @@ impl PartialFaults {
 
     fn note_verdict(&mut self, verdict: Option<&Health>) {
         match verdict {
-            Some(health) if health.cause == HealthCause::Unreachable && !self.was_named => {
+            Some(health) if health.cause == self.cause && !self.was_named => {
                 self.was_named = true;
                 self.town.note(Fact::WorkerLeftOut);
                 self.town.tell(format_args!("left out: {}", health.reason));

@@ -27,7 +27,7 @@ const TICK: Duration = Duration::from_millis(5);
 const LOOK: Duration = Duration::from_millis(100);
 /// Time limit for every job to end after the last fault.
 const ENDS_WITHIN: Duration = Duration::from_secs(120);
-/// Time limit for a worker to get work again, after its cut has ended.
+/// Time limit for a worker to get work again, after its fault has ended.
 const RETURNS_WITHIN: Duration = Duration::from_secs(120);
 /// Time limit for every master to catch up.
 const AGREES_WITHIN: Duration = Duration::from_secs(30);
@@ -46,10 +46,9 @@ pub fn run(seed: u64, honesty: Honesty) -> std::io::Result<Run> {
     let town = Town::new();
     let expected = jobs::write_inputs(&mut dice)?;
     let mut world = World::new(seed, &mut dice, honesty, town.clone());
-    if PartialFaults::are_in(seed) {
-        world.break_by_halves(PartialFaults::new(seed, dice.split(), town.clone()));
-    } else {
-        world.inject_faults();
+    match PartialFaults::new(seed, dice.split(), town.clone()) {
+        Some(faults) => world.break_by_halves(faults),
+        None => world.inject_faults(),
     }
     world.recover(&expected);
     if let Some(message) = PANIC.lock().unwrap_or_else(PoisonError::into_inner).take() {
@@ -147,18 +146,18 @@ impl World<'_> {
         self.town.enter(Phase::Healed);
     }
 
-    /// Keeps a worker cut off until the leader has named it and all jobs have ended.
+    /// Keeps a worker broken until the leader has named it and all jobs have ended.
     fn break_by_halves(&mut self, mut faults: PartialFaults) {
-        while (self.town.now() < self.faults_until || !faults.is_only_cut_off()) && self.step() {
+        while (self.town.now() < self.faults_until || !faults.is_settled()) && self.step() {
             faults.step(&mut self.sim);
         }
-        // The clients now wait for their jobs, although the cut goes on.
+        // The clients now wait for their jobs, although the fault goes on.
         self.town.enter(Phase::Healed);
         let deadline = self.town.now() + ENDS_WITHIN;
         while (!faults.was_named || self.town.waiting_clients() < self.clients) && self.step() {
             faults.step(&mut self.sim);
             if self.town.now() > deadline && faults.was_named {
-                self.town.violate("L1", "jobs wait for a cut-off worker");
+                self.town.violate("L1", "jobs wait for a broken worker");
             } else if self.town.now() > deadline {
                 self.town.violate("partial", "no worker is named");
             }

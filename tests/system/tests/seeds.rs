@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use vivat_system_simulation::{Evidence, Report, Violation, describe, parse};
+use vivat_system_simulation::{Evidence, Fact, Report, Violation, describe, parse};
 use vivat_testkit::seeds::{of_simulation, side_by_side};
 
 /// Number of seeds in a run. `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED`
@@ -126,6 +126,14 @@ fn same_seed_gives_the_same_run() {
         assert_eq!(once.trace, again.trace, "seed={seed} differs from itself");
         assert_eq!(once.evidence, again.evidence, "seed={seed}");
     }
+}
+
+#[test]
+fn jobs_end_beside_a_worker_whose_disk_hangs_for_good() {
+    let (evidence, failures) = run_all(5..6);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert_eq!(evidence.count(Fact::WorkerDiskHungForGood), 1);
+    assert_eq!(evidence.count(Fact::WorkerLeftOut), 1);
 }
 
 /// The simulation must find disks that acknowledge a write before it is durable.

@@ -20,7 +20,7 @@ impl Times {
             started: Instant::now(),
             cpu_before: match threads {
                 Threads::Own => Some(cpu::used()),
-                Threads::Callers => None,
+                Threads::Callers(_) => None,
             },
         }
     }

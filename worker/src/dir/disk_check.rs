@@ -8,12 +8,13 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc::{self, RecvTimeoutError, TryRecvError};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use vivat_failpoint::point;
+use vivat_ground::Threads;
 use vivat_shared::health::describe_ms;
 use vivat_shared::threads;
 
@@ -66,6 +67,21 @@ impl DiskCheck {
         Ok(DiskChecker { _stop: stop })
     }
 
+    /// Checks the disk of a simulation, which has no threads. That disk can only hang.
+    pub(super) fn start_simulated(self: &Arc<Self>, threads: Threads) -> DiskChecker {
+        let (stop, stopped) = mpsc::channel();
+        let check = self.clone();
+        tokio::spawn(async move {
+            while stopped.try_recv() == Err(TryRecvError::Empty) {
+                tokio::time::sleep(scaled(INTERVAL)).await;
+                check.begin();
+                threads.disk_answers().await;
+                check.end(None);
+            }
+        });
+        DiskChecker { _stop: stop }
+    }
+
     /// Returns what is wrong with the disk.
     pub(super) fn problem(&self, now: Instant) -> Option<String> {
         let state = self.0.lock();
@@ -84,8 +100,15 @@ impl DiskCheck {
     }
 
     fn run(&self, write: impl FnOnce() -> io::Result<()>) {
+        self.begin();
+        self.end(write().err().as_ref().and_then(describe));
+    }
+
+    fn begin(&self) {
         self.0.lock().writing = Some((Instant::now(), scaled(WRITE_TIME_MAX)));
-        let failure = write().err().as_ref().and_then(describe);
+    }
+
+    fn end(&self, failure: Option<String>) {
         *self.0.lock() = State {
             writing: None,
             failure,

@@ -205,14 +205,12 @@ impl WorkerDir {
         self.temporary.is_some()
     }
 
-    /// Starts to check the disk. A simulation has no thread for that, and a cluster inside one
-    /// command has no other worker to turn to.
+    /// Starts to check the disk. A cluster inside one command has no other worker to turn to.
     pub(crate) fn start_disk_check(&self) -> io::Result<Option<DiskChecker>> {
         match self.threads {
-            Threads::Own if !self.is_embedded() => {
-                self.disk_check.start(self.root.clone()).map(Some)
-            }
-            Threads::Own | Threads::Callers => Ok(None),
+            _ if self.is_embedded() => Ok(None),
+            Threads::Own => self.disk_check.start(self.root.clone()).map(Some),
+            Threads::Callers(_) => Ok(Some(self.disk_check.start_simulated(self.threads))),
         }
     }
 

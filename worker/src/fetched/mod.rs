@@ -106,7 +106,7 @@ impl FetchSums {
     pub(crate) fn count(self, threads: Threads, sums: &mut Counters) {
         let elapsed_us = match threads {
             Threads::Own => u64::try_from(self.elapsed.as_micros()).unwrap_or(u64::MAX),
-            Threads::Callers => 0,
+            Threads::Callers(_) => 0,
         };
         for (name, sum) in [
             (counters::SHUFFLE_LOCAL_BYTES, self.local_bytes),
@@ -159,7 +159,7 @@ impl Drop for Scratch {
         match self.threads {
             // The caller may hold a lock or run on an async thread, so another thread deletes it.
             Threads::Own => drop(self.runtime.spawn_blocking(remove)),
-            Threads::Callers => remove(),
+            Threads::Callers(_) => remove(),
         }
     }
 }

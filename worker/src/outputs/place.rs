@@ -43,7 +43,7 @@ pub(crate) fn open_output(attempt: &Attempt<'_>) -> Result<Option<Output>, Fault
             directory.durability = match services.dir.threads() {
                 _ if services.dir.is_temporary(path.as_ref()) => Durability::Temporary,
                 Threads::Own => Durability::SyncedEarly,
-                Threads::Callers => Durability::Synced,
+                Threads::Callers(_) => Durability::Synced,
             };
             (
                 directory.staging(),

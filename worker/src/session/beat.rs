@@ -30,7 +30,7 @@ impl Session {
         let mut ticks = tokio::time::interval(registration.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut cleanup = Cleanup::default();
-        let mut stillness = StillnessWatch::new();
+        let mut stillness = StillnessWatch::new(self.dir.threads());
         let mut last_checks = v1::WorkerChecks::default();
         // An idle worker sends a heartbeat only every `idle_beats` intervals, as the leader says.
         // `passed` counts the intervals since the last one.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use vivat_engine::activity::{Actor, Snapshot};
+use vivat_ground::Threads;
 use vivat_shared::health::{Stillness, Wait};
 use vivat_shared::ids::AttemptId;
 
@@ -32,6 +33,7 @@ const WAITS: [Wait; 3] = [Wait::Command, Wait::Leader, Wait::Worker];
 #[derive(Debug)]
 pub(super) struct StillnessWatch {
     sample_interval: Duration,
+    threads: Threads,
     attempts: HashMap<AttemptId, Watched>,
 }
 
@@ -67,8 +69,9 @@ struct Sample {
 }
 
 impl StillnessWatch {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(threads: Threads) -> Self {
         Self {
+            threads,
             sample_interval: scaled(SAMPLE_INTERVAL),
             attempts: HashMap::new(),
         }
@@ -80,7 +83,7 @@ impl StillnessWatch {
         for grant in running {
             let watched = known.remove(&grant.attempt);
             let mut watched = watched.unwrap_or_else(|| Watched::new(now));
-            watched.update(grant, now, self.sample_interval);
+            watched.update(grant, now, self.sample_interval, self.threads);
             self.attempts.insert(grant.attempt, watched);
         }
         for grant in running {
@@ -154,7 +157,7 @@ impl Watched {
         }
     }
 
-    fn update(&mut self, grant: &Grant, now: Instant, sample_interval: Duration) {
+    fn update(&mut self, grant: &Grant, now: Instant, sample_interval: Duration, threads: Threads) {
         let (activity, counts) = (grant.activity.snapshot(), grant.progress.counts());
         let counters = Counters {
             bytes: grant.progress.bytes(),
@@ -173,7 +176,12 @@ impl Watched {
             self.counters = counters;
             self.restart(None, now);
         } else if now.saturating_duration_since(self.sampled_at) >= sample_interval {
-            self.compare(Sample::take(&activity), now);
+            let sample = match threads {
+                Threads::Own => Sample::take(&activity),
+                // In a simulation, work takes no time. So only the counters can show progress.
+                Threads::Callers(_) => Some(Sample::default()),
+            };
+            self.compare(sample, now);
         }
     }
 
@@ -195,7 +203,7 @@ impl Watched {
 }
 
 impl Sample {
-    /// Returns `None` if the system does not tell, and in a simulation, where slots are no threads.
+    /// Returns `None` if the system does not tell.
     fn take(activity: &Snapshot) -> Option<Self> {
         let mut sample = Self::default();
         for actor in &activity.actors {

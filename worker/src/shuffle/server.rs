@@ -265,7 +265,8 @@ async fn answer(
         Ok(turn) => turn.map_err(|_| Status::unavailable("this worker is stopping"))?,
         Err(_elapsed) => return Err(Status::resource_exhausted("all streams are taken")),
     };
-    if dir.threads() == Threads::Callers {
+    if matches!(dir.threads(), Threads::Callers(_)) {
+        dir.threads().disk_answers().await;
         return answer_at_once(dir, &order, answers).await;
     }
     let (dir, answers) = (dir.clone(), answers.clone());

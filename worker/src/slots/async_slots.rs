@@ -47,6 +47,8 @@ impl Slots {
                 () = tokio::time::sleep(pace()) => {}
                 () = started.grant.stopped.cancelled() => {}
             }
+            // No order to stop ends this wait, as with a thread.
+            self.services.dir.threads().disk_answers().await;
             self.run_async(started, &Slot::new(cell)).await;
             self.mark(cell, None);
             if self.ends_with(attempt) {
