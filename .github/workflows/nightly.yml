@@ -24,6 +24,16 @@ jobs:
       - run: rustup toolchain install
       - run: .ci/run all
 
+  search:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: VIVAT_MINUTES=180 .ci/run search
+
   coverage:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

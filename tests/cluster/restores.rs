@@ -89,3 +89,25 @@ fn jobs_of_a_backup_commit_once_and_new_ones_are_not_taken_for_their_namesakes()
     assert_fails(&cluster, &new[1], "an earlier job with the same number");
     assert_eq!(values(&cluster, "table"), "n 1 3 4 ");
 }
+
+#[test]
+fn job_of_a_backup_leaves_what_an_earlier_job_has_written_after_it() {
+    let mut cluster = Cluster::start(Shape {
+        workers: 0,
+        ..Shape::ONE_MASTER
+    });
+    fs::write(cluster.path("keeps-the-folder-from-looking-unmounted"), "").expect("it is ours");
+    let earlier = overwrite(&cluster, 1);
+    cluster.run(&["job", "cancel", &earlier]);
+    let later = overwrite(&cluster, 2);
+    cluster.run(&["cluster", "snapshot", "save", BACKUP]);
+    cluster.add_worker();
+    cluster.await_success(&later);
+    cluster.run(&["job", "retry", &earlier]);
+    cluster.await_success(&earlier);
+
+    restore(&mut cluster);
+
+    assert_fails(&cluster, &later, "the masters come from a backup");
+    assert_eq!(values(&cluster, "folder"), "n 1 ");
+}

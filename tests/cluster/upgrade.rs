@@ -12,7 +12,7 @@ use crate::harness::{Cluster, Extras, JobView, Setup, Status, command_of, descri
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The level of the tested binary.
-pub const LEVEL: u64 = 5;
+pub const LEVEL: u64 = 6;
 
 fn released() -> Option<PathBuf> {
     let binary = std::env::var_os("VIVAT_RELEASED").map(PathBuf::from);

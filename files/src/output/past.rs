@@ -8,6 +8,7 @@
 //! A manifest has only the number. A job that cannot tell fails, and says why.
 
 use vivat_shared::details::{Details, JobOrigin, RestoredJob};
+use vivat_shared::ids::JobId;
 
 use super::{Manifest, Owner};
 
@@ -21,24 +22,32 @@ pub struct JobPast {
     pub submitted_at_ms: Option<i64>,
     /// It has been retried.
     pub is_retry: bool,
-    /// It comes from a backup, and has not been retried since.
-    pub is_restored: bool,
+    /// Set if it comes from a backup, and has not been retried since. Results of the jobs below
+    /// this one are older than the backup.
+    pub settled_below: Option<JobId>,
 }
 
 impl JobPast {
     /// Reads the details of the grant of a plan or a commit.
     pub fn from_grant(details: &Details, retries: u32) -> Self {
         let origin = details.get::<JobOrigin>();
-        let restored = details.get::<RestoredJob>();
+        let restored = details
+            .all::<RestoredJob>()
+            .find(|restored| restored.retries == retries);
         Self {
             submitted_at_ms: origin.and_then(|origin| origin.submitted_at_ms.try_into().ok()),
             is_retry: retries > 0,
-            is_restored: restored.is_some_and(|restored| restored.retries == retries),
+            settled_below: restored.map(|restored| JobId(restored.settled_below)),
         }
     }
 
+    /// Returns true if the job comes from a backup, and has not been retried since.
+    pub fn is_restored(self) -> bool {
+        self.settled_below.is_some()
+    }
+
     fn may_have_run(self) -> bool {
-        self.is_retry || self.is_restored
+        self.is_retry || self.is_restored()
     }
 
     /// Returns the transaction id that the job's commit writes in the place of `found`.
@@ -57,16 +66,28 @@ impl JobPast {
         }
     }
 
+    /// Like [`Self::has_committed`], if the table has the note of a first plan, which has found
+    /// `noted`. Returns `None` if that is the note of another job with the same number.
+    pub(super) fn has_committed_since(self, noted: i64, found: i64) -> Option<bool> {
+        if found <= noted {
+            return Some(false);
+        }
+        // A worker before 0.7.0 adds one.
+        let is_own = found == self.next_transaction(noted) || found == noted + 1;
+        (is_own || self.submitted_at_ms.is_none()).then_some(true)
+    }
+
     /// Returns why the job's first plan must not go on over a result.
     pub fn doubt_about(self, result: &Manifest, owner: Owner) -> Option<&'static str> {
         if result.is_of(owner) {
             let is_namesake = self.submitted_at_ms.is_some() && !self.may_have_run();
             return is_namesake.then_some(
                 "it has the result of an earlier job with the same number, because a backup was \
-                 restored twice; submit this job again",
+                 restored twice or by an older release; submit this job again",
             );
         }
-        (self.is_restored && !result.is_of_earlier_job(owner)).then_some(
+        let job = self.settled_below?;
+        (!result.is_of_earlier_job(Owner { job, ..owner })).then_some(
             "the masters come from a backup, and this result may have replaced the job's own; \
              `vivat job retry` replaces it anyway",
         )
@@ -83,7 +104,7 @@ mod tests {
         JobPast {
             submitted_at_ms: Some(OWN_MS),
             is_retry,
-            is_restored,
+            settled_below: is_restored.then_some(JobId(1)),
         }
     }
 
@@ -98,6 +119,15 @@ mod tests {
         }
         assert_eq!(first_run.has_committed(OWN_MS + 1), Some(false));
         assert_eq!(past(false, true).has_committed(OWN_MS + 1), None);
+    }
+
+    #[test]
+    fn commit_after_the_note_of_a_namesake_is_not_the_own_one() {
+        let job = past(false, false);
+        assert_eq!(job.has_committed_since(0, 0), Some(false));
+        assert_eq!(job.has_committed_since(0, OWN_MS), Some(true));
+        assert_eq!(job.has_committed_since(0, 1), Some(true));
+        assert_eq!(job.has_committed_since(0, OWN_MS - 5), None);
     }
 
     #[test]

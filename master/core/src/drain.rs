@@ -140,7 +140,9 @@ impl Departures {
         add_downloads(state, &mut all);
         let mut free = BTreeSet::new();
         for (&worker, holdings) in &mut all {
-            holdings.uploads = (known.uploads)(worker);
+            if state.is_registered(worker) {
+                holdings.uploads = (known.uploads)(worker);
+            }
             if holdings.is_needed() {
                 self.0.remove(&worker);
                 continue;
@@ -159,6 +161,11 @@ impl Departures {
         };
         all.extend(count(state, &free, reliance, &is_heard));
         all
+    }
+
+    /// Lets only new words of other holders count for a worker, which is about to go after all.
+    pub fn ask_anew(&mut self, worker: WorkerId) {
+        self.0.remove(&worker);
     }
 
     /// Asks about all draining workers, so that the answer is ready when somebody wants it. Forgets
@@ -368,13 +375,19 @@ fn count_segments(state: &State, all: &mut BTreeMap<WorkerId, Holdings>) {
 
 /// Notes the jobs that may still read what their plans have downloaded. No other worker can take
 /// that over, because the leader does not know the files.
+///
+/// A worker that leaves by itself stays for that only while another one could read them. If the
+/// number of machines is capped, no such worker may come before it has gone.
 fn add_downloads(state: &State, all: &mut BTreeMap<WorkerId, Holdings>) {
+    let has_reader = || state.reliance().runners(Occasion::Now).next().is_some();
+    let stays =
+        |worker: &Worker| worker.is_registered() && (!worker.has_own_drain() || has_reader());
     for job in state.active.iter().filter_map(|job| state.job(*job)) {
         for holder in job.reported.lasting.all::<DownloadHolder>() {
             let worker = WorkerId(holder.worker);
             if holder.retries == job.retries
-                && state.is_registered(worker)
                 && let Some(holdings) = all.get_mut(&worker)
+                && state.worker(worker).is_some_and(stays)
             {
                 holdings.download = Some(job.id);
             }

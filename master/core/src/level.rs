@@ -54,6 +54,7 @@
 //! | 5 | 0.6.0 | a worker may leave the list by itself; its name keeps its credit |
 //! | 6 | 0.7.0 | what only a worker with a bad disk has is made again |
 //! | 6 | 0.7.0 | such data is given up as soon as another worker can run its job |
+//! | 6 | 0.7.0 | a result that nobody can read counts as killed, and not as failed |
 //! | 6 | 0.7.0 | downloads keep a worker; an unhealthy one takes no segments |
 //! | 6 | 0.7.0 | the deadline of a drain spares commands that must not be repeated |
 //!

@@ -88,6 +88,8 @@ fn copy_counts_only_after_its_holder_was_heard_from_again() {
         );
     }
     assert!(ask(&mut departures, runner.state(), 2_000, 1_001).may_go(false));
+    departures.ask_anew(WorkerId(2));
+    assert!(!ask(&mut departures, runner.state(), 3_000, 1_001).may_go(false));
 }
 
 #[test]
@@ -198,6 +200,42 @@ fn download_keeps_its_worker_until_the_job_ends() {
     assert_eq!(reason, "job-1 needs the web files that it has downloaded");
     run(&mut runner, "cancel job-1; leave worker-1 idle drop");
     assert!(runner.state().worker(WorkerId(1)).is_none());
+}
+
+#[test]
+fn download_does_not_keep_a_worker_whose_time_is_up_if_nobody_could_read_it() {
+    let planned = format!("{PLANNED} downloaded=5");
+    let mut runner = started(&["register alpha; register beta; submit job", &planned]);
+    run(&mut runner, "leave worker-1 final; leave worker-1 final");
+    assert!(runner.state().worker(WorkerId(1)).is_some());
+    run(&mut runner, "leave worker-2 final; leave worker-1 final");
+    assert!(runner.state().worker(WorkerId(1)).is_none());
+}
+
+#[test]
+fn maps_on_a_disk_that_fails_count_while_the_scheduler_finds_no_other_worker() {
+    let mut runner = started(&[
+        "register alpha; register beta; submit job reducers=1",
+        PLANNED,
+    ]);
+    mark_disk(&mut runner, "worker-1");
+    let mapped = run(&mut runner, MAPPED);
+    assert!(!mapped.contains("lost"), "{mapped}");
+    let granted = run(&mut runner, "assign worker-2 job-1.0.0.reduce-0");
+    assert_eq!(granted.matches("lost").count(), 2, "{granted}");
+}
+
+#[test]
+fn late_heartbeat_causes_copies_only_of_blocks_that_a_draining_worker_has() {
+    for (draining, orders) in [("worker-4", 0), ("worker-2", 1)] {
+        let drain = format!("register delta; drain {draining} on");
+        let runner = started(&[DATASET, &drain]);
+        let view = DiskView {
+            observed: Observed::default().with(Objection::Silent, [WorkerId(1)].into()),
+            ..disks(runner.state())
+        };
+        assert_eq!(copies(runner.state(), &view).len(), orders, "{draining}");
+    }
 }
 
 #[test]

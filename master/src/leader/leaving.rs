@@ -18,14 +18,17 @@ use super::{Leader, LeaderError};
 
 /// A repeated request moves the deadline only by more than this. Otherwise each would be an entry.
 const DEADLINE_SLACK_MS: u64 = 500;
-/// The removal of a worker waits this long for a word from the other holders of its blocks.
-const REMOVAL_WAIT: Duration = Duration::from_secs(3);
+/// Each look at the draining workers reads all their blocks.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// The removal of a worker waits at least this long for a word from the other holders.
+const REMOVAL_WAIT_MIN: Duration = Duration::from_secs(3);
 const REMOVAL_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The leader's soft state about the workers that want to go.
 #[derive(Debug)]
 pub(crate) struct DepartureTracker {
     began: Instant,
+    watched_at: Mutex<Option<Instant>>,
     /// Take this lock after that of the state, never before.
     departures: Mutex<Departures>,
 }
@@ -43,6 +46,7 @@ impl DepartureTracker {
     pub(super) fn new() -> Self {
         Self {
             began: Instant::now(),
+            watched_at: Mutex::default(),
             departures: Mutex::default(),
         }
     }
@@ -57,6 +61,16 @@ impl DepartureTracker {
         self.with(evidence, |departures, known| {
             departures.ask(state, workers, known)
         })
+    }
+
+    /// Returns true at most once per [`WATCH_INTERVAL`].
+    fn take_turn(&self) -> bool {
+        let mut watched_at = self.watched_at.lock();
+        let is_due = watched_at.is_none_or(|at| at.elapsed() >= WATCH_INTERVAL);
+        if is_due {
+            *watched_at = Some(Instant::now());
+        }
+        is_due
     }
 
     fn ask_one(&self, state: &State, worker: WorkerId, evidence: &Evidence) -> Holdings {
@@ -96,8 +110,9 @@ impl Leader {
 
     /// Keeps the questions about draining workers up to date.
     pub(super) fn watch_departures(&self) {
-        if self.departures.departures.lock().is_empty()
-            && self.raft.read(drain::draining).is_empty()
+        let has_no_question = self.departures.departures.lock().is_empty();
+        if has_no_question && self.raft.read(drain::draining).is_empty()
+            || !self.departures.take_turn()
         {
             return;
         }
@@ -179,7 +194,7 @@ impl Leader {
     /// Returns what would be lost with a worker that is not connected. It waits a moment for the
     /// other holders of its blocks.
     pub(crate) async fn holdings_of_lost(&self, worker: WorkerId) -> Result<Holdings, LeaderError> {
-        let deadline = Instant::now() + REMOVAL_WAIT;
+        let deadline = Instant::now() + self.silence_allowed().max(REMOVAL_WAIT_MIN);
         loop {
             let holdings = self.holdings(worker).await?;
             let awaits_word = matches!(holdings.other_holder, Some((_, Objection::Silent)));
@@ -214,6 +229,8 @@ impl Leader {
             draining: true,
             deadline_ms: Some(deadline_ms),
         };
+        // It may have been draining for days.
+        self.departures.departures.lock().ask_anew(worker.worker);
         self.propose_one(drain).await?;
         tracing::info!(worker_id = %worker.worker, deadline_ms, "worker leaves");
         self.look_at_blocks();

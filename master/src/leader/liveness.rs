@@ -59,9 +59,13 @@ impl Leader {
 
     /// Returns the workers whose heartbeat is overdue, although their lease may still run.
     pub(super) fn silent_workers(&self) -> BTreeSet<WorkerId> {
-        let sessions = self.sessions();
-        let beats = idle_beats(sessions.len()) + BEATS_LATE_MAX;
-        sessions.silent_for(Instant::now(), self.settings.heartbeat * beats)
+        let allowed = self.silence_allowed();
+        self.sessions().silent_for(Instant::now(), allowed)
+    }
+
+    /// Returns the time within which every worker that works sends a heartbeat.
+    pub(super) fn silence_allowed(&self) -> Duration {
+        self.settings.heartbeat * (idle_beats(self.sessions().len()) + BEATS_LATE_MAX)
     }
 
     fn check_leases(self: &Arc<Self>, last: Instant, now: Instant) {

@@ -4,6 +4,8 @@ use prost::Message;
 
 use super::{Detail, Rule, Scope};
 
+const RESTORES_MAX: u8 = 8;
+
 /// What tells a job from another with the same id. Ids recur if one backup is restored twice.
 /// Masters send it with the grants of plans and commits, and never store it.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -24,14 +26,18 @@ pub struct RestoredJob {
     /// How often it had been retried then.
     #[prost(uint32, tag = "1")]
     pub retries: u32,
+    /// The jobs below this id that had the same output had all succeeded then. So none of them can
+    /// have written it since.
+    #[prost(uint64, tag = "2")]
+    pub settled_below: u64,
 }
 
 impl Detail for RestoredJob {
     const KIND: &'static str = "restores-of-jobs";
-    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
+    const RULE: Rule = Rule::list(RESTORES_MAX).with_scope(Scope::Job);
 
     fn key(&self) -> String {
-        // The last restore stays.
+        // The last restores stay.
         format!("{:08x}", !self.retries)
     }
 }

@@ -14,6 +14,7 @@ use vivat_shared::attempt::SegmentLocation;
 use vivat_shared::details::DownloadHolder;
 use vivat_shared::health::{HealthCause, HealthStatus};
 use vivat_shared::ids::{BlockId, JobId, TaskKind, WorkerId};
+use vivat_shared::view::{WorkerState, WorkerView};
 
 use crate::event::{Delivery, MachineAt, MasterAt};
 use crate::evidence::Fact;
@@ -185,7 +186,12 @@ pub fn check_may_go(world: &mut World, at: MasterAt, worker: WorkerId) {
             && own.downloads.contains(&(job.id, job.retries))
             && holders.any(|holder| holder.worker == worker.0 && holder.retries == job.retries)
     };
-    let download = state.jobs().find(needs_download);
+    let could_read = |other: &WorkerView| {
+        let status = other.health.as_ref().map(|health| health.status);
+        other.state == WorkerState::Live && status != Some(HealthStatus::Unhealthy)
+    };
+    let must_stay = own.leaving.is_none() || view::workers(state).iter().any(could_read);
+    let download = state.jobs().find(needs_download).filter(|_| must_stay);
     let download = download.map(|job| format!("{worker} may go with the download of {}", job.id));
     if let Some(detail) = last_copy {
         report(world, "last copy", detail);

@@ -117,7 +117,11 @@ fn check_first_result(attempt: &Attempt<'_>, prepared: &Prepared) -> Result<(), 
         retries: attempt.grant.retries,
         hash: found.map(|identity| identity.device ^ identity.inode),
     };
+    let result = prepared.contents.result.as_ref();
+    let is_own_since_backup = job_past(attempt.grant).is_restored()
+        && result.is_some_and(|result| result.is_of(output_owner(attempt.grant)));
     if let Some(first) = attempt.grant.details.get::<NotedResult>()
+        && !is_own_since_backup
         && first.retries == now.retries
         && now.hash.is_some()
         && first.hash != now.hash

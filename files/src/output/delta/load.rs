@@ -94,15 +94,16 @@ impl DeltaTable {
         let commits = commits.unwrap_or(0);
         let noted = self.first_plan().map_err(failed)?;
         let is_committed = match noted {
-            Some(noted) => commits > noted.commits,
-            None => self.past.has_committed(commits).ok_or_else(|| {
-                self.protected(
-                    "a later job with the same number has written it, because a backup was \
-                     restored twice; look with `describe history` whether this job has, too, and \
-                     submit it again if it has not",
-                )
-            })?,
+            Some(noted) => self.past.has_committed_since(noted.commits, commits),
+            None => self.past.has_committed(commits),
         };
+        let is_committed = is_committed.ok_or_else(|| {
+            self.protected(
+                "another job with the same number has written it, because a backup was restored \
+                 twice; look with `describe history` whether this job has, too, and submit it \
+                 again if it has not",
+            )
+        })?;
 
         let definition = log.definition();
         if definition.is_some() && self.if_exists == IfExists::Refuse && !is_committed {

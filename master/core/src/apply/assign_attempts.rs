@@ -5,6 +5,7 @@
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind};
 
 use super::Context;
+use super::effects::lose_unreadable;
 use crate::command::{Event, Grant, Rejection, Reply};
 use crate::level::Level;
 use crate::scheduler;
@@ -34,7 +35,10 @@ fn assign(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, Rejectio
     let (now_ms, age_ms) = (context.state.now_ms, context.state.age_ms);
     let id = task.round.job;
     let local = is_local(context.state, grant);
-    let is_cut_off = context.state.reliance().is_readable(worker.worker) == Err(Objection::CutOff);
+    let is_unreadable = match context.state.reliance().is_readable(worker.worker) {
+        Err(Objection::BadDisk) => context.state.level >= Level::V0_7,
+        answer => answer == Err(Objection::CutOff),
+    };
     let job = context.state.job_mut(id).ok_or(Rejection::UnknownJob(id))?;
     let at_ms = job.since_submission_ms(age_ms);
     let active = job.active_mut().ok_or(Rejection::JobEnded(id))?;
@@ -50,7 +54,8 @@ fn assign(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, Rejectio
     };
     let number = number.ok_or(Rejection::NotGrantable(task))?;
     active.running += 1;
-    active.cut_off_runner = is_cut_off.then_some(worker.worker);
+    let runner = is_unreadable.then_some(worker.worker);
+    let former_runner = std::mem::replace(&mut active.unreadable_runner, runner);
     if let Some(wait) = &mut active.store_wait {
         wait.note_grant(age_ms);
     }
@@ -72,6 +77,13 @@ fn assign(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, Rejectio
     }
     let granted = Event::AttemptGranted { attempt, worker };
     context.events.push(granted);
+    if !task.kind.is_control()
+        && runner.is_none()
+        && context.state.level >= Level::V0_7
+        && let Some(former) = former_runner.and_then(|former| context.state.worker(former))
+    {
+        lose_unreadable(context, former.current());
+    }
     Ok(attempt)
 }
 

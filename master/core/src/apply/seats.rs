@@ -1,14 +1,18 @@
 //! `SeatCommand`: changes which masters the cluster should have, and starts a restored backup.
 
+use std::collections::BTreeMap;
+
 use vivat_shared::details::RestoredJob;
-use vivat_shared::ids::{Seat, WorkerEpoch};
+use vivat_shared::ids::{JobId, Seat, WorkerEpoch};
+use vivat_shared::job::OutputLocation;
+use vivat_shared::view::JobState;
 
 use super::Context;
 use super::effects::expire;
 use crate::command::{Rejection, Reply, SeatChange, SeatCommand};
 use crate::level::Level;
 use crate::limits::{ADDRESS_BYTES_MAX, NUMBERS_SKIPPED, SEATS_CHANGING_MAX};
-use crate::state::Worker;
+use crate::state::{Job, State, Worker};
 
 pub(super) fn apply(context: &mut Context<'_>, command: &SeatCommand) -> Result<Reply, Rejection> {
     match command {
@@ -70,15 +74,42 @@ fn begin_anew(context: &mut Context<'_>) {
     state.last_job += NUMBERS_SKIPPED;
     state.last_epoch += NUMBERS_SKIPPED;
     state.directory.skip(NUMBERS_SKIPPED);
-    // These jobs may have committed since the backup.
     if state.level >= Level::V0_5 {
-        for id in state.active.clone() {
-            let retries = state.job(id).map_or(0, |job| job.retries);
-            if let Some(reported) = state.reported_mut(id) {
-                reported.lasting.add(&RestoredJob { retries });
-            }
-        }
+        mark_restored_jobs(state);
     }
     state.seats.clear();
     state.schedules.note_restore();
+}
+
+/// Tells the jobs that have not ended that they may have committed since the backup.
+fn mark_restored_jobs(state: &mut State) {
+    // A job that has failed may have been retried since.
+    let mut first_unsettled: BTreeMap<&str, JobId> = BTreeMap::new();
+    for job in state
+        .jobs()
+        .filter(|job| job.state() != JobState::Succeeded)
+    {
+        let first = first_unsettled.entry(place(job)).or_insert(job.id);
+        *first = job.id.min(*first);
+    }
+    let mark = |job: &Job| RestoredJob {
+        retries: job.retries,
+        settled_below: first_unsettled.get(place(job)).map_or(0, |first| first.0),
+    };
+    let active = state.active.iter().filter_map(|id| state.job(*id));
+    let marks: Vec<(JobId, RestoredJob)> = active.map(|job| (job.id, mark(job))).collect();
+    for (id, mark) in marks {
+        if let Some(reported) = state.reported_mut(id) {
+            reported.lasting.add(&mark);
+        }
+    }
+}
+
+fn place(job: &Job) -> &str {
+    match &job.spec.output {
+        OutputLocation::Directory { path, .. } => path,
+        OutputLocation::Objects { url } => url.trim_end_matches('/'),
+        // The backup has the datasets.
+        OutputLocation::Dataset { .. } => "",
+    }
 }

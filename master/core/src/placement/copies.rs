@@ -7,10 +7,9 @@ use vivat_shared::dataset::BlockSummary;
 use vivat_shared::ids::{BlockId, WorkerId};
 
 use super::{DiskView, FailedTransfers};
-use crate::drain::is_draining;
 use crate::level::Level;
 use crate::query::{blocks_of_output, output_blocks};
-use crate::state::{BlockRow, Dataset, Objection, State, Worker};
+use crate::state::{Answer, BlockRow, Dataset, Objection, State, Worker};
 
 /// For each number of holders, up to this many candidate blocks are kept per copy order. Spare
 /// candidates are needed because all targets for a block may be busy.
@@ -79,7 +78,7 @@ fn weight(block: BlockSummary) -> usize {
 /// A worker that can send or receive blocks.
 struct End<'a> {
     worker: &'a Worker,
-    lasts: bool,
+    lasts: Answer,
     is_readable: bool,
     /// The room for copies; 0 if it may get none.
     free: u64,
@@ -230,9 +229,6 @@ fn of_outputs(state: &State) -> impl Iterator<Item = Candidate<'_>> {
 impl<'a> Ends<'a> {
     fn new(state: &'a State, view: &DiskView) -> Self {
         let reliance = view.reliance(state);
-        // A late heartbeat is no reason to copy all that a worker has, unless another one is about
-        // to go and cannot wait for the end of that lease.
-        let is_urgent = state.workers().any(|worker| is_draining(state, worker));
         let mut all = Vec::new();
         let mut room = Vec::new();
         for worker in state.workers() {
@@ -240,10 +236,6 @@ impl<'a> Ends<'a> {
             if matches!(readable, Err(Objection::Lost | Objection::CutOff)) {
                 continue;
             }
-            let lasts = match reliance.copy_lasts(worker.id) {
-                Ok(()) => true,
-                Err(objection) => objection == Objection::Silent && !is_urgent,
-            };
             let free = match reliance.may_get_data(worker) {
                 Ok(()) => view.free.get(&worker.id).copied().unwrap_or(0),
                 Err(_) => 0,
@@ -253,7 +245,7 @@ impl<'a> Ends<'a> {
             }
             all.push(End {
                 worker,
-                lasts,
+                lasts: reliance.copy_lasts(worker.id),
                 is_readable: readable.is_ok(),
                 free,
                 incoming: 0,
@@ -310,9 +302,18 @@ impl<'a> Ends<'a> {
         }
     }
 
+    /// Counts the copies that last. A late heartbeat is no reason to copy a block, unless another
+    /// holder is about to go and cannot wait for the end of that lease.
     fn lasting(&self, holders: &[WorkerId]) -> usize {
-        let lasts = |worker: &&WorkerId| self.for_worker(**worker).is_some_and(|end| end.lasts);
-        holders.iter().filter(lasts).count()
+        let (mut lasting, mut silent, mut is_urgent) = (0, 0, false);
+        for end in holders.iter().filter_map(|id| self.for_worker(*id)) {
+            match end.lasts {
+                Ok(()) => lasting += 1,
+                Err(Objection::Silent) => silent += 1,
+                Err(objection) => is_urgent |= objection == Objection::Draining,
+            }
+        }
+        if is_urgent { lasting } else { lasting + silent }
     }
 
     /// Returns the holders that may send another block. One whose data cannot be read is tried only
@@ -345,7 +346,7 @@ impl<'a> Ends<'a> {
             .holders
             .iter()
             .filter_map(|id| self.for_worker(*id))
-            .filter(|end| end.lasts)
+            .filter(|end| end.lasts.is_ok())
             .map(|end| end.worker.info.host.0.as_str())
             .collect();
         let targets = || {
@@ -360,7 +361,7 @@ impl<'a> Ends<'a> {
             .flat_map(|from| targets().map(move |to| (from, to)))
             .min_by_key(|(from, to)| {
                 // A worker that is about to go keeps asking, so it is the likeliest to be alive.
-                let source = (from.outgoing, from.lasts);
+                let source = (from.outgoing, from.lasts.is_ok());
                 let same_host = hosts.contains(to.worker.info.host.0.as_str());
                 let target = (same_host, to.incoming, Reverse(to.free));
                 let failures = self.failures.rank(from.worker.id, to.worker.id);

@@ -167,7 +167,7 @@ impl<'a> RescueRun<'a> {
         let is_asked = Question::new(self.state, self.liveness, job, task).is_some();
         let failed_on = avoided(active, task);
         let can_help = |other: &&Worker| {
-            !(is_asked && active.opinions.given_by(task, other.id).is_some())
+            (!is_asked || active.opinions.given_by(task, other.id).is_none())
                 && !self.stalling.contains(&other.id)
                 && self.has_room(other, task)
         };

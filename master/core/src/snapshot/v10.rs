@@ -236,7 +236,7 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
         }
         added.extend(
             active
-                .cut_off_runner
+                .unreadable_runner
                 .map(|worker| Added::CutOffRunner(id, worker)),
         );
         if let Some(wait) = &active.store_wait {
@@ -335,7 +335,7 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         Added::OwnerLimits(limits) => state.owner_limits = limits.into_owned(),
         Added::UpgradedAt(at_ms) => state.upgraded_at_ms = at_ms,
         Added::CutOffRunner(id, worker) => {
-            job(state, id)?.active_mut()?.cut_off_runner = Some(worker);
+            job(state, id)?.active_mut()?.unreadable_runner = Some(worker);
         }
         Added::Health(health) => state.health = health.into_owned(),
         Added::Opinions(id, opinions) => {

@@ -140,9 +140,9 @@ pub struct Active {
     /// Set while a store is away.
     #[serde(skip)]
     pub store_wait: Option<super::StoreWait>,
-    /// The worker of the last grant, if that is cut off. So no other can run the job.
+    /// The worker of the last grant, if others cannot read its data. So no other can run the job.
     #[serde(skip)]
-    pub(crate) cut_off_runner: Option<vivat_shared::ids::WorkerId>,
+    pub(crate) unreadable_runner: Option<vivat_shared::ids::WorkerId>,
 }
 
 /// What remains of a job that has ended.
@@ -277,7 +277,7 @@ impl Active {
             stages: Stages::default(),
             opinions: super::Opinions::default(),
             store_wait: None,
-            cut_off_runner: None,
+            unreadable_runner: None,
         }
     }
 

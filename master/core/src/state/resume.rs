@@ -94,7 +94,7 @@ fn stripped(active: &Active) -> Active {
     // Snapshots have these only for jobs that run.
     kept.opinions = super::Opinions::default();
     kept.store_wait = None;
-    kept.cut_off_runner = None;
+    kept.unreadable_runner = None;
     kept.run_times = Default::default();
     let round = kept.round_mut();
     let Round {

@@ -18,7 +18,7 @@ use crate::drain::has_drained;
 use crate::level::Level;
 use crate::limits::{REASON_BYTES_MAX, WORKERS_LOST_MAX};
 use crate::state::timeline::SpanEnd;
-use crate::state::{AttemptLoss, Job, JobEnd, Presence, State};
+use crate::state::{AttemptLoss, Job, JobEnd, Objection, Presence, State};
 
 /// Ends a current epoch. Attempts in `crashed` were running when the process died.
 ///
@@ -89,8 +89,24 @@ pub(in crate::apply) fn lose_all_unreadable(context: &mut Context<'_>) {
         .filter(|(worker, _)| state.reliance().is_readable(*worker).is_err())
         .filter_map(|(worker, _)| Some(state.worker(worker)?.current()))
         .collect();
+    if !unreadable.is_empty() {
+        forget_runners_with_bad_disks(context.state);
+    }
     for worker in unreadable {
         lose_unreadable(context, worker);
+    }
+}
+
+/// Forgets that the scheduler has found no better worker for a job. It may find one now.
+fn forget_runners_with_bad_disks(state: &mut State) {
+    for id in state.active.clone() {
+        let active = state.job(id).and_then(Job::active);
+        let runner = active.and_then(|active| active.unreadable_runner);
+        if runner.is_some_and(|it| state.reliance().is_readable(it) == Err(Objection::BadDisk))
+            && let Some(active) = state.job_mut(id).and_then(Job::active_mut)
+        {
+            active.unreadable_runner = None;
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Answers "may I rely on this worker?". Only this module can read the single states of a worker.
+//! Answers "may I rely on this worker?". Only this module combines the states of a worker.
 //!
 //! | The worker | Copy lasts | Can be read | May get data | Would run | Is capacity |
 //! |---|---|---|---|---|---|
@@ -187,14 +187,18 @@ impl<'a> Reliance<'a> {
     /// Returns why it would not.
     pub fn would_run(self, worker: &Worker, occasion: Occasion) -> Answer {
         use Objection::{BadDisk, Collecting, CutOff, Draining, Full, OnTrial, Resting, Stalling};
-        const EXTRA: [Objection; 8] = [
-            Draining, Collecting, Resting, BadDisk, CutOff, Stalling, Full, OnTrial,
-        ];
         match occasion {
             Occasion::LastResort => self.first(worker, &[Draining]),
             Occasion::Later => self.first(worker, &[Draining, BadDisk, CutOff, Stalling, Full]),
-            Occasion::Now => self.first(worker, &EXTRA[..EXTRA.len() - 1]),
-            Occasion::Extra => self.first(worker, &EXTRA),
+            Occasion::Now => self.first(
+                worker,
+                &[
+                    Draining, Collecting, Resting, BadDisk, CutOff, Stalling, Full,
+                ],
+            ),
+            Occasion::Extra => self
+                .would_run(worker, Occasion::Now)
+                .and_then(|()| self.first(worker, &[OnTrial])),
         }
     }
 
@@ -235,17 +239,17 @@ impl<'a> Reliance<'a> {
             Ok(()) => true,
             Err(Objection::Lost) => false,
             Err(Objection::BadDisk) if self.state.level < Level::V0_7 => true,
-            Err(objection) => job
+            Err(_) => job
                 .and_then(|job| self.state.job(job))
-                .is_some_and(|job| self.must_run_on(holder, job, objection)),
+                .is_some_and(|job| self.must_run_on(holder, job)),
         }
     }
 
-    fn must_run_on(self, holder: WorkerId, job: &Job, objection: Objection) -> bool {
+    fn must_run_on(self, holder: WorkerId, job: &Job) -> bool {
         // Only the scheduler knows what workers permit.
         let is_chosen = job
             .active()
-            .is_some_and(|active| active.cut_off_runner == Some(holder));
+            .is_some_and(|active| active.unreadable_runner == Some(holder));
         let needs = job
             .current_step()
             .map(Resources::from_step)
@@ -254,7 +258,7 @@ impl<'a> Reliance<'a> {
             self.would_run_for(other, job, Occasion::Later)
                 && Resources::from_labels(&other.info.labels).covers(&needs)
         };
-        is_chosen && objection == Objection::CutOff || !self.state.workers().any(can_run)
+        is_chosen || !self.state.workers().any(can_run)
     }
 
     fn by_id(self, worker: WorkerId, states: &[Objection]) -> Answer {
@@ -285,7 +289,13 @@ impl<'a> Reliance<'a> {
             (HealthStatus::OnTrial, _) => Some(Objection::OnTrial),
             (HealthStatus::Unhealthy, HealthCause::Disk) => Some(Objection::BadDisk),
             (HealthStatus::Unhealthy, HealthCause::Unreachable) => Some(Objection::CutOff),
-            (HealthStatus::Unhealthy, _) => Some(Objection::Stalling),
+            (
+                HealthStatus::Unhealthy,
+                HealthCause::Stalled
+                | HealthCause::Overruled
+                | HealthCause::StuckThreads
+                | HealthCause::Unknown,
+            ) => Some(Objection::Stalling),
         }
     }
 }
