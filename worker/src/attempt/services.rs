@@ -133,6 +133,16 @@ impl Services {
         self.programs.forget(jobs)
     }
 
+    /// Drops what is cached for any job and can be made again. Masters that are restored from a
+    /// backup may give its number to another job. Returns the programs, as [`Self::forget_jobs`].
+    pub(crate) fn forget_cached(&self) -> Vec<Arc<BuiltProgram>> {
+        let jobs = [self.dir.jobs(), self.programs.jobs()].concat();
+        self.broadcasts.forget(&jobs);
+        self.block_lists.forget(&jobs);
+        self.side_files.forget(&jobs);
+        self.programs.forget(&jobs)
+    }
+
     /// Returns the handle that an attempt's thread uses to wait for remote calls.
     pub(crate) fn waiting(&self, grant: &Grant) -> Waiting {
         Waiting {
