@@ -78,6 +78,11 @@ impl Programs {
         // build the same program, the first one is kept.
         let program = Arc::new(build(self.catalogue, step, &grant.spec)?);
         let mut built = self.built.lock();
+        // The registration may have ended meanwhile, and the next one may give the key to another
+        // job.
+        if grant.cancel.is_cancelled() {
+            return Ok(program);
+        }
         // The programs of earlier steps may keep processes, with all that these have loaded.
         let mut outdated: Vec<_> = built
             .extract_if(|known, _| known.0 == key.0 && *known < key)

@@ -125,22 +125,22 @@ impl Services {
     /// Drops what is cached for jobs that have ended. Returns their programs: dropping those kills
     /// processes and deletes files, which may take long.
     pub(crate) fn forget_jobs(&self, jobs: &[JobId]) -> Vec<Arc<BuiltProgram>> {
+        self.masks.forget(jobs);
+        self.downloads.forget(jobs);
+        self.drop_caches(jobs)
+    }
+
+    /// Drops what is cached for any job and can be made again, when a registration has ended.
+    /// Masters that are restored from a backup may give its number to another job.
+    pub(crate) fn drop_all_caches(&self) -> Vec<Arc<BuiltProgram>> {
+        self.drop_caches(&[self.dir.jobs(), self.programs.jobs()].concat())
+    }
+
+    fn drop_caches(&self, jobs: &[JobId]) -> Vec<Arc<BuiltProgram>> {
         self.broadcasts.forget(jobs);
         self.block_lists.forget_ended(jobs);
         self.side_files.forget(jobs);
-        self.masks.forget(jobs);
-        self.downloads.forget(jobs);
         self.programs.forget(jobs)
-    }
-
-    /// Drops what is cached for any job and can be made again. Masters that are restored from a
-    /// backup may give its number to another job. Returns the programs, as [`Self::forget_jobs`].
-    pub(crate) fn forget_cached(&self) -> Vec<Arc<BuiltProgram>> {
-        let jobs = [self.dir.jobs(), self.programs.jobs()].concat();
-        self.broadcasts.forget(&jobs);
-        self.block_lists.forget(&jobs);
-        self.side_files.forget(&jobs);
-        self.programs.forget(&jobs)
     }
 
     /// Returns the handle that an attempt's thread uses to wait for remote calls.

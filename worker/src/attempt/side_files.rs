@@ -44,7 +44,12 @@ pub(super) struct SideFileCache {
 impl SideFileCache {
     fn of_job(&self, grant: &Grant) -> FetchedFiles {
         let job = (grant.attempt.job(), cache_key(grant));
-        self.jobs.lock().entry(job).or_default().clone()
+        let mut jobs = self.jobs.lock();
+        // The registration may have ended, and the next one may give the key to another job.
+        if grant.cancel.is_cancelled() {
+            return FetchedFiles::default();
+        }
+        jobs.entry(job).or_default().clone()
     }
 
     pub(super) fn forget(&self, jobs: &[JobId]) {

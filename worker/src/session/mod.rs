@@ -127,7 +127,7 @@ impl Session {
                     let unreported = self.attempts.read(|held| held.reports(usize::MAX).len());
                     let worker = registration.worker;
                     self.attempts.change(crate::held::Held::forget_all);
-                    let programs = self.services.forget_cached();
+                    let programs = self.services.drop_all_caches();
                     // A new registration must not wait for a disk.
                     drop(self.dir.threads().run(move || drop(programs)));
                     // The epoch may have ended because the worker has left. An error means that
