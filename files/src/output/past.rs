@@ -20,7 +20,7 @@ const TIME_MS_MIN: i64 = 1_000_000_000_000;
 pub struct JobPast {
     /// In milliseconds since 1970. Masters before 0.7.0 do not tell it, nor of a restore.
     pub submitted_at_ms: Option<i64>,
-    /// It has been retried.
+    /// The job has been retried.
     pub is_retry: bool,
     /// Set if it comes from a backup, and has not been retried since. Results of the jobs below
     /// this one are older than the backup.

@@ -136,7 +136,7 @@ impl Departures {
     ) -> BTreeMap<WorkerId, Holdings> {
         let now_ms = known.now_ms;
         let reliance = Reliance::new(state, known.observed);
-        let mut all = count(state, workers, reliance, &|_, _| true);
+        let mut all = count(state, workers, reliance, &|_| true);
         add_downloads(state, &mut all);
         let mut free = BTreeSet::new();
         for (&worker, holdings) in &mut all {
@@ -155,7 +155,7 @@ impl Departures {
             free.insert(worker);
         }
 
-        let is_heard = |worker: WorkerId, holder: WorkerId| {
+        let is_heard = |Holders { worker, holder }| {
             let since_ms = self.0.get(&worker).map(|question| question.free_since_ms);
             (known.heard_ms)(holder) > since_ms
         };
@@ -206,7 +206,7 @@ pub fn logged_holdings_of(
     state: &State,
     workers: &BTreeSet<WorkerId>,
 ) -> BTreeMap<WorkerId, Holdings> {
-    let mut all = count(state, workers, state.reliance(), &|_, _| true);
+    let mut all = count(state, workers, state.reliance(), &|_| true);
     if state.level >= Level::V0_7 {
         add_downloads(state, &mut all);
     }
@@ -246,8 +246,15 @@ pub(crate) fn is_dispensable(state: &State, dataset: &Dataset) -> bool {
             .all(|job| state.job(*job).and_then(Job::active).is_none())
 }
 
-/// Says whether a holder (second) was heard from since a worker (first) has been asking.
-type IsHeard<'a> = &'a dyn Fn(WorkerId, WorkerId) -> bool;
+/// A worker that wants to go, and another holder of one of its blocks.
+#[derive(Clone, Copy)]
+struct Holders {
+    worker: WorkerId,
+    holder: WorkerId,
+}
+
+/// Says whether the holder was heard from since the worker has been asking.
+type IsHeard<'a> = &'a dyn Fn(Holders) -> bool;
 
 /// Counts the attempts, blocks and segments that only each of these workers has. The cost grows
 /// with the map tasks, and with the blocks of every dataset that one of them has a block of.
@@ -351,7 +358,7 @@ impl BlockCounter<'_> {
     fn copy_counts(&mut self, worker: WorkerId, holder: WorkerId) -> Answer {
         let lasts = self.lasts.entry(holder);
         (*lasts.or_insert_with(|| self.reliance.copy_lasts(holder)))?;
-        if (self.is_heard)(worker, holder) {
+        if (self.is_heard)(Holders { worker, holder }) {
             Ok(())
         } else {
             Err(Objection::Silent)

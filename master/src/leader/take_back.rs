@@ -14,7 +14,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use vivat_core::State;
 use vivat_core::drain;
-use vivat_core::state::Occasion;
 use vivat_core::state::Worker;
 use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::resources::Resources;
@@ -205,10 +204,7 @@ fn can_move(state: &State, attempt: AttemptId, worker: WorkerId) -> bool {
             free.subtract(&needs(held.job()));
         }
     }
-    state
-        .reliance()
-        .would_run(worker, Occasion::LastResort)
-        .is_ok()
+    state.reliance().takes_work(worker)
         && vivat_core::suits(worker, job, attempt.task)
         && !vivat_core::scheduler::is_doubted(job, worker.id)
         && free.covers(&wanted)

@@ -70,7 +70,11 @@ fn print_shrunk(seed: u64) -> io::Result<ExitCode> {
         writeln!(out, "seed {seed} passes")?;
         return Ok(ExitCode::SUCCESS);
     };
-    let fails_alike = |run: &Run| run.violation.as_ref().is_some_and(|it| it.id == first.id);
+    let fails_alike = |run: &Run| {
+        run.violation
+            .as_ref()
+            .is_some_and(|found| found.id == first.id)
+    };
     let shrunk = shrink(seed, fails_alike);
     let violation = shrunk.violation.unwrap_or(first);
     let numbers = shrunk.strikes.numbers();

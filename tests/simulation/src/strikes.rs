@@ -60,7 +60,11 @@ impl Strikes {
         };
         let strike = self.all.get(number).copied();
         let gap_ms = strike.unwrap_or(drawn).gap_ms;
-        (gap_ms, strike.filter(|_| only.contains(&number)))
+        if only.contains(&number) {
+            (gap_ms, strike)
+        } else {
+            (gap_ms, None)
+        }
     }
 
     fn happened(&self) -> impl Iterator<Item = (usize, &Strike)> {

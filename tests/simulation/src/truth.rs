@@ -191,11 +191,11 @@ pub fn check_may_go(world: &mut World, at: MasterAt, worker: WorkerId) {
         other.state == WorkerState::Live && status != Some(HealthStatus::Unhealthy)
     };
     let must_stay = own.leaving.is_none() || view::workers(state).iter().any(could_read);
-    let download = state.jobs().find(needs_download).filter(|_| must_stay);
-    let download = download.map(|job| format!("{worker} may go with the download of {}", job.id));
+    let download = state.jobs().find(needs_download).map(|job| job.id);
     if let Some(detail) = last_copy {
         report(world, "last copy", detail);
-    } else if let Some(detail) = download {
+    } else if must_stay && let Some(job) = download {
+        let detail = format!("{worker} may go with the download of {job}");
         report(world, "download", detail);
     }
 }

@@ -355,8 +355,13 @@ impl Held {
     /// about to end. Without a report they would count as lost, and run again. The others of their
     /// kind can no longer begin a command. Returns true if any has failed.
     pub(crate) fn fail_unrepeatable(&mut self) -> bool {
-        let mut unrepeatable = self.running();
-        unrepeatable.retain(|grant| grant.runs_once() && !grant.progress.abandon());
+        let mut unrepeatable = Vec::new();
+        for grant in self.running() {
+            // Only an attempt whose command has begun cannot be abandoned.
+            if grant.runs_once() && !grant.progress.abandon() {
+                unrepeatable.push(grant);
+            }
+        }
         let failure = AttemptFailure {
             log: None,
             cause: FailureCause::Program {

@@ -138,10 +138,11 @@ impl DeltaTable {
     pub fn check_age(&self, retried: Option<FirstWrite>) -> Result<FirstWrite, FailureCause> {
         let planned_ms = clock_ms();
         // A restored job may have committed at any time since it was submitted.
-        let restored_ms = self
-            .past
-            .submitted_at_ms
-            .filter(|_| self.past.is_restored());
+        let restored_ms = if self.past.is_restored() {
+            self.past.submitted_at_ms
+        } else {
+            None
+        };
         let mut times_ms = retried
             .map(|first| first.planned_ms)
             .into_iter()

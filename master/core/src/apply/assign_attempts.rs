@@ -10,7 +10,7 @@ use crate::command::{Event, Grant, Rejection, Reply};
 use crate::level::Level;
 use crate::scheduler;
 use crate::state::running_limit::GrantBudget;
-use crate::state::{Job, Objection, Occasion, State, TaskState, TaskTable, Worker};
+use crate::state::{Job, Objection, State, TaskState, TaskTable, Worker};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -102,10 +102,7 @@ fn assign_notice(context: &mut Context<'_>, grant: Grant) -> Result<AttemptId, R
         && is_control_free(state, task, holder)
         && holder.may_tell_of(job)
         && (state.level() < Level::V0_5 || holder.has_secrets_to_notify(job))
-        && state
-            .reliance()
-            .would_run(holder, Occasion::LastResort)
-            .is_ok();
+        && state.reliance().takes_work(holder);
     if grant.backup || !due || !takes {
         return Err(Rejection::NotGrantable(task));
     }

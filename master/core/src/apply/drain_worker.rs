@@ -28,10 +28,10 @@ pub(super) fn apply(
         });
     }
     known.presence = Presence::registered(wanted);
-    known.drained_by_age_ms = deadline_ms
-        .filter(|_| wanted)
-        .map(|deadline_ms| age_ms.saturating_add(deadline_ms));
-    if !wanted {
+    known.drained_by_age_ms = None;
+    if wanted {
+        known.drained_by_age_ms = deadline_ms.map(|deadline_ms| age_ms.saturating_add(deadline_ms));
+    } else {
         lose_all_unreadable(context);
     }
     Ok(Reply::Done)

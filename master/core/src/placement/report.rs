@@ -122,8 +122,8 @@ fn is_surplus(state: &State, known: &Dataset, block: BlockId, worker: WorkerId) 
         return false;
     };
     let lasting = |id: &WorkerId| {
-        let lasts = state.reliance().copy_lasts(*id).is_ok();
-        state.worker(*id).filter(|_| lasts)
+        state.reliance().copy_lasts(*id).ok()?;
+        state.worker(*id)
     };
     let host = |id: &WorkerId| lasting(id).map(|known| known.info.host.0.as_str());
     let others: BTreeSet<&str> = row

@@ -12,7 +12,7 @@ use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch};
 use super::permission::suits;
 use super::turns::{OwnerTurns, early_reduces, jobs_with_early_reduces};
 use crate::state::running_limit::GrantBudget;
-use crate::state::{Job, Lane, Occasion, State, Turn, Worker};
+use crate::state::{Job, Lane, State, Turn, Worker};
 
 /// An owner's first job that is waiting for a slot.
 struct Claim<'a> {
@@ -43,12 +43,7 @@ pub fn overtaken(
     let mut orders = Vec::new();
     for (holding, attempts) in not_started {
         let known = state.worker(holding.worker);
-        let Some(worker) = known.filter(|known| {
-            state
-                .reliance()
-                .would_run(known, Occasion::LastResort)
-                .is_ok()
-        }) else {
+        let Some(worker) = known.filter(|known| state.reliance().takes_work(known)) else {
             continue;
         };
         let mut back = Vec::new();

@@ -17,7 +17,7 @@ use super::{LastTurns, suits};
 use crate::command::Grant;
 use crate::limits::{SHORT_ELAPSED_US_MAX, SHORT_INPUT_BYTES_MAX, SHORT_TASKS_MAX};
 use crate::state::running_limit::GrantBudget;
-use crate::state::{Active, Job, Lane, Occasion, State, Worker};
+use crate::state::{Active, Job, Lane, State, Worker};
 
 /// For how many tasks one run searches the workers.
 const SEARCHES_MAX: u32 = 256;
@@ -164,13 +164,7 @@ fn next_task(state: &State, job: &Job, age_ms: u64) -> Option<TaskId> {
 
 /// Returns the position of the first spare slot that can take the task.
 fn choose(state: &State, free: &[SpareSlot], job: &Job, task: TaskId) -> Option<usize> {
-    let can_run = |worker: &Worker| {
-        state
-            .reliance()
-            .would_run(worker, Occasion::LastResort)
-            .is_ok()
-            && suits(worker, job, task)
-    };
+    let can_run = |worker: &Worker| state.reliance().takes_work(worker) && suits(worker, job, task);
     let active = job.active()?;
     let mut avoided: Vec<WorkerId> = super::avoided(active, task);
     avoided.extend(active.opinions.doubted());

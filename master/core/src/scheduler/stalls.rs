@@ -239,8 +239,7 @@ impl<'a> RescueRun<'a> {
             return None;
         }
         let own = self.state.worker(holder)?;
-        let would_run = self.state.reliance().would_run(own, Occasion::LastResort);
-        (would_run.is_ok() && self.has_room(own, task)).then_some(own)
+        (self.state.reliance().takes_work(own) && self.has_room(own, task)).then_some(own)
     }
 
     /// Returns true if `apply` would let a worker hold this task. One run gives it one backup.

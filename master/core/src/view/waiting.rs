@@ -390,9 +390,7 @@ impl<'a> Funnel<'a> {
             .collect();
         let reliance = liveness.reliance(state);
         let seeing = pass(&live, &|worker| worker.can_read_for(job));
-        let not_draining = pass(&seeing, &|worker| {
-            reliance.would_run(worker, Occasion::LastResort).is_ok()
-        });
+        let not_draining = pass(&seeing, &|worker| reliance.takes_work(worker));
         let needs = Resources::for_task(&job.spec, next);
         let mut with_secrets = not_draining.clone();
         let secrets = retain_with_secrets(&mut with_secrets, job);

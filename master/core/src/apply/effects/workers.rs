@@ -102,7 +102,8 @@ fn forget_runners_with_bad_disks(state: &mut State) {
     for id in state.active.clone() {
         let active = state.job(id).and_then(Job::active);
         let runner = active.and_then(|active| active.unreadable_runner);
-        if runner.is_some_and(|it| state.reliance().is_readable(it) == Err(Objection::BadDisk))
+        let has_bad_disk = |runner| state.reliance().is_readable(runner) == Err(Objection::BadDisk);
+        if runner.is_some_and(has_bad_disk)
             && let Some(active) = state.job_mut(id).and_then(Job::active_mut)
         {
             active.unreadable_runner = None;

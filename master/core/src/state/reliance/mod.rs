@@ -43,25 +43,25 @@ use crate::level::Level;
 /// Why the answer is no. Each is a row of the module's table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Objection {
-    /// Its epoch has ended, or it is unknown.
+    /// The worker is unknown, or its epoch has ended.
     Lost,
-    /// It finishes what it has, and gets nothing new.
+    /// The worker finishes what it has, and gets nothing new.
     Draining,
-    /// Its time is up, and it only takes the data of others that leave.
+    /// The worker is past its time, and only takes the data of others that leave.
     Collecting,
-    /// It is outside its hours.
+    /// The worker is outside its hours.
     Resting,
-    /// It is unhealthy, because its own check of its disk fails.
+    /// The worker is unhealthy, because its own check of its disk fails.
     BadDisk,
-    /// It is unhealthy, because it and other workers cannot reach each other.
+    /// The worker is unhealthy, because it and other workers cannot reach each other.
     CutOff,
-    /// It is unhealthy, because tasks have stalled there.
+    /// The worker is unhealthy, because tasks have stalled there.
     Stalling,
-    /// Its disk is full.
+    /// The worker's disk is full.
     Full,
-    /// It was unhealthy, and has not finished a task since.
+    /// The worker was unhealthy, and has not finished a task since.
     OnTrial,
-    /// Its heartbeat is overdue, although its lease still runs.
+    /// The worker's heartbeat is overdue, although its lease still runs.
     Silent,
     /// A task stands still there, and waits for another worker.
     HoldsUp,
@@ -200,6 +200,12 @@ impl<'a> Reliance<'a> {
                 .would_run(worker, Occasion::Now)
                 .and_then(|()| self.first(worker, &[OnTrial])),
         }
+    }
+
+    /// Returns true if this worker would run a task that no other one can.
+    #[must_use]
+    pub fn takes_work(self, worker: &Worker) -> bool {
+        self.would_run(worker, Occasion::LastResort).is_ok()
     }
 
     /// Do this worker's slots count for whoever starts and stops workers?
