@@ -12,6 +12,7 @@ use vivat_testkit::dice::Dice;
 use crate::harness::QueryProcesses;
 use crate::home::{Home, JOBS_AMID_A_FAULT, poll};
 use crate::lanes::Lane;
+use crate::pairs::Pair;
 use crate::partial::Partial;
 use crate::place::Place;
 use crate::stalls::Stalls;
@@ -75,12 +76,16 @@ pub enum Fault {
     /// Masters and workers are upgraded one after the other. The next time, the workers go back to
     /// the former release first; the masters no longer can.
     Upgrade,
+    /// A worker is drained, killed as soon as it may go, and started again.
+    DrainWorker,
+    /// A worker works for a short time, leaves by itself, and is started again.
+    WorkerLeaves,
     /// A worker or the store is half broken.
     Partial(Partial),
 }
 
 impl Fault {
-    /// All faults that are not partial.
+    /// The faults that are not partial, and that the gate takes its own from.
     const WHOLE: [Self; 20] = [
         Self::KillLeader,
         Self::KillTwoLeaders,
@@ -106,7 +111,9 @@ impl Fault {
 
     /// Returns all faults.
     pub fn all() -> Vec<Self> {
-        [&Self::WHOLE[..], &Partial::ALL.map(Self::Partial)].concat()
+        let departures = [Self::DrainWorker, Self::WorkerLeaves];
+        let partial = Partial::ALL.map(Self::Partial);
+        [&Self::WHOLE[..], &departures, &partial].concat()
     }
 }
 
@@ -133,6 +140,8 @@ impl fmt::Display for Fault {
             Self::KillQueryProcesses => "kill-query-processes",
             Self::LoseReplies => "lose-replies",
             Self::Upgrade => "upgrade",
+            Self::DrainWorker => "drain-worker",
+            Self::WorkerLeaves => "worker-leaves",
             Self::Partial(partial) => return fmt::Display::fmt(partial, f),
         })
     }
@@ -220,12 +229,14 @@ pub struct Round<'a, P> {
     pub home: &'a Home,
     pub stalls: &'a mut Stalls,
     pub dice: Dice,
+    /// The worker that is half broken meanwhile. The fault hits another one.
+    pub broken: Option<usize>,
 }
 
 impl<P: Place> Round<'_, P> {
     /// Causes the fault, checks that it took effect, and ends it.
     pub fn run(&mut self, fault: Fault) {
-        if fault.may_lose_workers() {
+        if fault.may_lose_workers() && self.broken.is_none() {
             // The other workers must take blocks and tasks.
             self.home.await_trusted();
         }
@@ -283,6 +294,8 @@ impl<P: Place> Round<'_, P> {
             Fault::KillQueryProcesses => self.kill_query_processes(),
             Fault::LoseReplies => self.lose_replies(),
             Fault::Upgrade => self.upgrade(),
+            Fault::DrainWorker => self.drain_worker(),
+            Fault::WorkerLeaves => self.let_worker_leave(),
             Fault::Partial(partial) => self.break_by_halves(partial),
         }
         self.home.await_steady(WORKERS);
@@ -294,19 +307,37 @@ impl<P: Place> Round<'_, P> {
         );
     }
 
-    /// One more lane runs jobs of the kind that meets the fault.
-    fn break_by_halves(&mut self, fault: Partial) {
+    /// The leader is killed, too. One more lane runs jobs of the kind that meets the fault.
+    fn break_by_halves(&mut self, first: Partial) {
         self.home.await_trusted();
-        let lane = Lane::start(self.home, vec![fault.victim()]);
-        let worker = self.some_worker_number();
-        fault.cause(
-            self.place,
-            self.home,
-            worker,
-            &mut self.dice,
-            Duration::ZERO,
-        );
+        let lane = Lane::start(self.home, vec![first.victim()]);
+        let pair = Pair {
+            first,
+            second: Fault::KillLeader,
+            worker: self.some_worker_number(),
+        };
+        pair.cause(self, Duration::ZERO);
         lane.finish();
+    }
+
+    fn drain_worker(&mut self) {
+        let (before, worker) = (self.home.epochs(), self.some_worker());
+        let node = self.home.live_worker(worker);
+        let id = node["worker_id"].as_str().expect("ids are text");
+        self.home.insist(&["node", "drain", id, "--wait"]);
+        self.place.kill(worker);
+        self.home.assert_inputs_kept();
+        self.place.start(worker);
+        self.home.await_newcomer(&before);
+        self.home.insist(&["node", "resume", id]);
+    }
+
+    fn let_worker_leave(&mut self) {
+        let worker = self.some_worker();
+        self.place.stop(&[worker]);
+        self.place.run_until_it_leaves(worker);
+        self.home.assert_inputs_kept();
+        self.place.start(worker);
     }
 
     fn lose_packets(&mut self) {
@@ -476,8 +507,10 @@ impl<P: Place> Round<'_, P> {
     }
 
     fn some_worker_number(&mut self) -> usize {
-        let worker = self.dice.up_to(WORKERS as u64 - 1);
-        usize::try_from(worker).expect("few workers")
+        let others: Vec<usize> = (0..WORKERS)
+            .filter(|number| Some(*number) != self.broken)
+            .collect();
+        *self.dice.pick(&others).expect("at most one is broken")
     }
 
     /// Keeps the fault for a while.

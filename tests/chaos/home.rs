@@ -168,10 +168,15 @@ impl Home {
 
     /// Runs a `vivat` command against the cluster.
     pub fn vivat(&self, args: &[&str]) -> Output {
+        self.vivat_as(IDENTITY, args)
+    }
+
+    /// Does the same with the identity in this file.
+    pub fn vivat_as(&self, identity: &str, args: &[&str]) -> Output {
         let mut command = command(self.dir.path());
         command
             .args(args)
-            .args(["--identity", IDENTITY])
+            .env("VIVAT_IDENTITY", identity)
             .env("VIVAT_CLUSTER", &self.addresses)
             .envs(self.store_port.into_iter().flat_map(store::variables));
         let mut command = assert_cmd::Command::from_std(command);
@@ -179,7 +184,7 @@ impl Home {
         output.expect("it can be started")
     }
 
-    /// Does the same until the command succeeds, because a temporary error must
+    /// Runs a command until it succeeds, because a temporary error must
     /// disappear within the time that the cluster has to recover.
     pub fn insist(&self, args: &[&str]) -> Output {
         let began = Instant::now();
@@ -295,11 +300,17 @@ impl Home {
 
     /// Returns what `node list` says about a worker's health.
     pub fn health(&self, worker: usize) -> Value {
-        let name = Node::Worker(worker).to_string();
+        self.live_worker(Node::Worker(worker))["health"].clone()
+    }
+
+    /// Returns what `node list` says about a worker, which must be live.
+    pub fn live_worker(&self, worker: Node) -> Value {
+        let name = worker.to_string();
         let nodes = parse(&self.insist(&["node", "list", "-o", "json"]));
         let mut all = nodes.as_array().expect("a list of workers").iter();
         let node = all.find(|node| node["name"] == name && node["state"] == "live");
-        node.unwrap_or_else(|| panic!("no live {name} in {nodes}"))["health"].clone()
+        node.unwrap_or_else(|| panic!("no live {name} in {nodes}"))
+            .clone()
     }
 
     /// Waits until a worker's health is as wanted, for as long as a verdict may last.

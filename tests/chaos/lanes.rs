@@ -35,6 +35,7 @@ pub struct Timing {
 
 /// One such thread.
 pub struct Lane {
+    pub home: Home,
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Vec<Timing>>,
 }
@@ -43,7 +44,8 @@ impl Lane {
     /// Starts to run these jobs in a circle.
     pub fn start(home: &Home, circle: Vec<Work>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let (home, stopped) = (home.with_new_lane(), Arc::clone(&stop));
+        let own_home = home.with_new_lane();
+        let (home, stopped) = (own_home.clone(), Arc::clone(&stop));
         let thread = thread::spawn(move || {
             let mut timings = Vec::new();
             while !stopped.load(Ordering::Relaxed) {
@@ -60,7 +62,11 @@ impl Lane {
             }
             timings
         });
-        Self { stop, thread }
+        Self {
+            home: own_home,
+            stop,
+            thread,
+        }
     }
 
     /// Returns true if a job has failed.
@@ -69,7 +75,7 @@ impl Lane {
     }
 
     /// Lets it begin no further job.
-    pub fn stop(&self) {
+    fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
     }
 
@@ -77,5 +83,11 @@ impl Lane {
     pub fn finish(self) -> Vec<Timing> {
         self.stop();
         self.thread.join().expect("every job succeeded")
+    }
+
+    /// Waits for the running jobs of all these lanes.
+    pub fn finish_all(lanes: Vec<Self>) -> Vec<Timing> {
+        lanes.iter().for_each(Self::stop);
+        lanes.into_iter().flat_map(Self::finish).collect()
     }
 }

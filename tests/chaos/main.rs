@@ -1,12 +1,12 @@
 //! Chaos test: runs three masters and three workers under load, and causes one fault
-//! after another.
+//! after another. A partial fault comes [with a second one](pairs).
 //!
 //! `cargo test --test chaos -- --seed 1`          some minutes, when a Docker engine answers
 //! `cargo test --test chaos -- --hours 8`         a night
 //! `cargo test --test chaos -- --jobs 400`        until so many jobs have ended
 //! `cargo test --test chaos -- --only kill-leader --times 60`
 //! `cargo test --test chaos -- --on compose`       with the compose file that users have
-//! `cargo test --test chaos -- --mixed 300`       ten jobs at a time, under partial faults
+//! `cargo test --test chaos -- --mixed 300`       ten jobs at a time, under pairs of faults
 //!
 //! Without any of these flags, the program does nothing, so `cargo test --workspace`
 //! stays fast. `--on processes` uses plain processes on this machine instead of
@@ -24,6 +24,7 @@
 //! - a job fails, or its output differs from the expected one, even with random keys,
 //! - a job cannot end while a worker is half broken, or `node list` does not name that worker,
 //! - a worker that had notice took something with it that was needed,
+//! - with `--mixed`, a worker is marked without a fault, or a schedule loses or repeats a run,
 //! - the history of the clients' calls is not linearizable,
 //! - a worker was declared lost because of a master's fault, or
 //! - the cluster has not recovered within a minute after a fault.
@@ -45,15 +46,19 @@ mod jobs;
 mod lanes;
 mod loads;
 mod mixed;
+mod nightly;
 mod options;
+mod pairs;
 mod partial;
 mod place;
 #[path = "../deploy/project.rs"]
 mod project;
 mod random_keys;
+mod restore;
 mod stalls;
 mod store;
 mod team;
+mod watch;
 
 use std::time::{Duration, Instant};
 
@@ -76,6 +81,11 @@ fn main() {
     println!("chaos: seed {}, {options}", options.seed);
     let _told = Told(&options);
     let health_speed = options.health_speed();
+    if let Some(jobs) = options.mixed {
+        let mut place = Processes::start(health_speed);
+        let home = prepare_home(&place, &options, Sizes::SMALL);
+        return mixed::run(&mut place, &home, &options, jobs);
+    }
     match options.on {
         On::Containers => match Containers::start(options.seed, health_speed) {
             Ok(place) => run(&options, place),
@@ -105,20 +115,18 @@ impl Drop for Told<'_> {
     }
 }
 
-fn run(options: &Options, mut place: impl Place) {
-    let sizes = if options.mixed.is_some() {
-        Sizes::SMALL
-    } else {
-        Sizes::USUAL
-    };
-    let home = Home::new(&place, options.health_speed(), sizes);
+/// Creates the clients' directory, and the inputs of the jobs.
+fn prepare_home(place: &impl Place, options: &Options, sizes: Sizes) -> Home {
+    let home = Home::new(place, options.health_speed(), sizes);
     home.await_steady(WORKERS);
     home.put_inputs();
     random_keys::put(&home);
     team::write_files(&home);
-    if let Some(jobs) = options.mixed {
-        return mixed::run(&mut place, &home, options, jobs);
-    }
+    home
+}
+
+fn run(options: &Options, mut place: impl Place) {
+    let home = prepare_home(&place, options, Sizes::USUAL);
     let mut stalls = Stalls::start(&home);
     let mut deck = Deck::new(Dice::new(options.seed), options.only, &options.partial);
     let began = Instant::now();
@@ -144,6 +152,7 @@ fn run(options: &Options, mut place: impl Place) {
                 home: &home,
                 stalls: &mut stalls,
                 dice,
+                broken: None,
             };
             round.run(fault);
             rounds += 1;
@@ -239,6 +248,8 @@ impl Fault {
             | Self::RollWorkers
             | Self::GiveNotice
             | Self::KillWorkerAfterElection
+            | Self::DrainWorker
+            | Self::WorkerLeaves
             | Self::Upgrade => true,
             Self::KillLeader
             | Self::KillTwoLeaders

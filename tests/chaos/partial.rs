@@ -1,12 +1,6 @@
 //! Faults that break a worker or a store by halves: heartbeats go on, and the work does not.
-//!
-//! A fault lasts until `node list` names the worker for the right cause, and the jobs that ran
-//! meanwhile have ended. So a job that needs the repair to go on fails the test.
 
 use std::fmt;
-use std::sync::atomic::Ordering;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use vivat_testkit::dice::Dice;
@@ -14,18 +8,14 @@ use vivat_testkit::failpoints::Hang;
 use vivat_testkit::mounts::Change;
 use vivat_testkit::store_front::Refusing;
 
-use crate::access::OtherAccess;
+use crate::Node;
 use crate::harness::StoppedQueries;
 use crate::harness::network::CutOff;
-use crate::home::{Home, JOB_DEADLINE, poll_within};
 use crate::jobs::Kind;
 use crate::lanes::Work;
 use crate::place::Place;
 use crate::team::Typed;
-use crate::{MASTERS, Node, WORKERS};
 
-/// The store is away for at least this long. A job that does not wait has failed by then.
-const OUTAGE_MIN: Duration = Duration::from_secs(30);
 /// Where a late worker sleeps: with a finished plan, before a commit, and amid one.
 const SLEEPING_POINTS: [&str; 3] = ["plan-done", "commit-begin", "output-show"];
 
@@ -90,101 +80,25 @@ impl Partial {
         }
     }
 
-    /// Returns true if a worker's `health` in `node list` blames it for this fault.
-    fn is_named_by(self, health: &Value) -> bool {
-        let causes: &[&str] = match self {
+    /// Returns the causes for which the leader may blame the worker that has it.
+    pub fn causes(self) -> &'static [&'static str] {
+        match self {
             Self::FreezeDisk => &["disk", "stalled"],
             Self::StopQueryProcesses | Self::HangMount | Self::WakeLate => &["stalled"],
             Self::CutOffWorker => &["unreachable"],
             Self::LoseMount | Self::EmptyMount | Self::StaleKey => &["overruled"],
             Self::BusyStore | Self::ExpireClient | Self::KillKnownMaster => &[],
-        };
-        health["is_healthy"] == false && causes.iter().any(|cause| health["cause"] == *cause)
+        }
     }
 
-    /// Causes the fault for at least `hold`, and ends it. Returns the time until the worker was
-    /// named, or `None` if no worker is to blame.
-    pub fn cause(
-        self,
-        place: &mut impl Place,
-        home: &Home,
-        worker: usize,
-        dice: &mut Dice,
-        hold: Duration,
-    ) -> Option<Duration> {
-        if matches!(self, Self::ExpireClient | Self::KillKnownMaster) {
-            self.cause_for_team(place, home, worker % MASTERS);
-            return None;
-        }
-        let worker = self.unblamed_worker(home, worker);
-        home.tally.costly_faults.fetch_add(1, Ordering::SeqCst);
-        let began = Instant::now();
-        let damage = self.begin(place, worker, dice);
-        let what = format!("{self} on {}", Node::Worker(worker));
-        let has_struck = || Some(damage.has_struck());
-        poll_within(JOB_DEADLINE, &what, has_struck, |has_struck| *has_struck);
-
-        let named_after = if self == Self::BusyStore {
-            thread::sleep(OUTAGE_MIN);
-            None
-        } else {
-            let what = format!("a verdict after {what}");
-            let health = || Some(home.health(worker));
-            poll_within(JOB_DEADLINE, &what, health, |seen| self.is_named_by(seen));
-            let named_after = began.elapsed();
-            home.await_running_jobs();
-            Some(named_after)
-        };
-        thread::sleep(hold.saturating_sub(began.elapsed()));
-        drop(damage);
-
-        // Meanwhile, the attempts that stood still go on. They must change no result.
-        home.await_running_jobs();
-        home.await_jobs();
-        if let Some(lake) = &home.lake {
-            lake.assert_outputs_kept();
-        }
-        if self == Self::CutOffWorker {
-            // Until then its connections may still fail.
-            home.await_trusted();
-        }
-        home.tally.costly_faults.fetch_add(1, Ordering::SeqCst);
-        named_after
+    /// Returns true if a worker's `health` in `node list` blames it for this fault.
+    pub fn is_named_by(self, health: &Value) -> bool {
+        let is_cause = |cause: &&str| health["cause"] == *cause;
+        health["is_healthy"] == false && self.causes().iter().any(is_cause)
     }
 
-    /// Causes a fault of the team's access, until the commands that began with it have ended.
-    fn cause_for_team(self, place: &mut impl Place, home: &Home, seat: usize) {
-        let access = if self == Self::ExpireClient {
-            OtherAccess::with_identity(home, &place.expired_admin())
-        } else {
-            place.allow_advertised(true);
-            OtherAccess::with_one_address(home, seat, &place.admin().current())
-        };
-        let has_struck = || Some(access.has_struck());
-        poll_within(JOB_DEADLINE, &self.to_string(), has_struck, |has| *has);
-
-        if self == Self::KillKnownMaster {
-            place.kill(Node::Master(seat));
-            Typed::Query.run(home);
-            place.start(Node::Master(seat));
-            home.await_steady(WORKERS);
-        }
-        access.finish();
-        place.allow_advertised(false);
-    }
-
-    /// Returns the first worker from `wanted` on that is not blamed for such a fault already.
-    fn unblamed_worker(self, home: &Home, wanted: usize) -> usize {
-        (wanted..wanted + WORKERS)
-            .map(|number| number % WORKERS)
-            .find(|number| !self.is_named_by(&home.health(*number)))
-            .unwrap_or_else(|| {
-                home.await_health(wanted, |health| !self.is_named_by(health));
-                wanted
-            })
-    }
-
-    fn begin(self, place: &mut impl Place, worker: usize, dice: &mut Dice) -> Box<dyn Damage> {
+    /// Begins a fault of a worker or of the store.
+    pub fn begin(self, place: &mut impl Place, worker: usize, dice: &mut Dice) -> Box<dyn Damage> {
         if self == Self::StopQueryProcesses {
             return Box::new(StoppedQueries::start(place.pid(Node::Worker(worker))));
         }

@@ -11,7 +11,7 @@ use crate::faults::{
     SHAPE, assert_agree, assert_nothing_again, assert_sound, await_true, begin, leader_of,
     many_maps, others,
 };
-use crate::harness::{Cluster, Job, Shape, Status, assert_same_as_oracle, describe, parse};
+use crate::harness::{Cluster, Job, Shape, assert_same_as_oracle, describe, parse};
 
 const MASTERS: Shape = Shape {
     masters: 3,
@@ -28,26 +28,6 @@ const SLOW_LOG: &str = "append-begin sleep=1500";
 fn done(output: &Output) -> String {
     assert!(output.status.success(), "{}", describe(output));
     String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-/// The seats that vote, in order, and whether all membership changes are done.
-fn voters(status: &Status) -> (Vec<usize>, bool) {
-    let masters = status.0["masters"].as_array().expect("a list");
-    let voting = masters.iter().filter(|master| master["votes"] == true);
-    let mut seats: Vec<usize> = voting
-        .map(|master| master["id"].as_u64().expect("a seat"))
-        .map(|seat| usize::try_from(seat).expect("few"))
-        .collect();
-    seats.sort_unstable();
-    let changes = status.0["seat_changes"].as_array().expect("a list");
-    (seats, changes.is_empty())
-}
-
-/// Waits until exactly these masters vote and all of them have the whole log.
-fn await_voters(cluster: &Cluster, seats: &[usize]) {
-    cluster.await_status("the expected voters, caught up", |status| {
-        voters(status) == (seats.to_vec(), true) && status.is_caught_up()
-    });
 }
 
 fn node_of(cluster: &Cluster, seat: usize) -> u64 {
@@ -116,7 +96,7 @@ fn a_lost_master_is_replaced_under_load_though_the_leader_dies_meanwhile() {
     let kill = cluster.kill_leader();
     cluster.restart_master(kill.seat);
     cluster.orders(lost).withdraw();
-    await_voters(&cluster, &[0, 1, 2]);
+    cluster.await_voters(&[0, 1, 2]);
     assert_ne!(node_of(&cluster, lost), former, "a node id was used again");
     load.await_more(50);
     load.end();
@@ -130,13 +110,13 @@ fn a_lost_master_is_replaced_under_load_though_the_leader_dies_meanwhile() {
     assert_retires(&mut cluster, lost);
     cluster.give_disk(lost, &disk);
     cluster.restart_master(lost);
-    await_voters(&cluster, &[0, 1, 2]);
+    cluster.await_voters(&[0, 1, 2]);
     // The new master's vote counts: without it, there would be no leader now.
     let kill = cluster.kill_leader();
     cluster.await_other_leader(kill);
     load.submit(20);
     cluster.restart_master(kill.seat);
-    await_voters(&cluster, &[0, 1, 2]);
+    cluster.await_voters(&[0, 1, 2]);
     load.assert_nothing_missing();
     assert_agree(&cluster);
 }
@@ -168,7 +148,7 @@ fn cancelled_replacement_leaves_the_seat_to_the_old_master() {
     );
     done(&cluster.vivat(&cancel));
     cluster.restart_master(lost);
-    await_voters(&cluster, &[0, 1, 2]);
+    cluster.await_voters(&[0, 1, 2]);
     assert_eq!(node_of(&cluster, lost), former);
 
     // The new master is there, but still catching up.
@@ -185,7 +165,7 @@ fn cancelled_replacement_leaves_the_seat_to_the_old_master() {
     cluster.orders(lost).withdraw();
     cluster.give_disk(lost, &former_disk);
     cluster.restart_master(lost);
-    await_voters(&cluster, &[0, 1, 2]);
+    cluster.await_voters(&[0, 1, 2]);
     assert_eq!(node_of(&cluster, lost), former);
     assert_agree(&cluster);
 }
@@ -203,7 +183,7 @@ fn masters_are_added_and_removed_the_leader_too_while_jobs_run() {
         done(&cluster.vivat(&["cluster", "add", &place]));
         let seat = cluster.add_master(new, &[known]);
         let voters: Vec<usize> = (0..=seat).collect();
-        await_voters(&cluster, &voters);
+        cluster.await_voters(&voters);
     }
     held.release();
     let view = cluster.await_success(&id);
@@ -213,7 +193,7 @@ fn masters_are_added_and_removed_the_leader_too_while_jobs_run() {
     // One of the first masters restarts, and knows the masters that its `--peers` don't list.
     cluster.kill_master(1);
     cluster.restart_master(1);
-    await_voters(&cluster, &[0, 1, 2, 3, 4]);
+    cluster.await_voters(&[0, 1, 2, 3, 4]);
     let log = cluster.master(1).log();
     assert!(log.contains("masters differ from --peers"), "{log}");
 
@@ -223,7 +203,7 @@ fn masters_are_added_and_removed_the_leader_too_while_jobs_run() {
     cluster.assert_serves_another_job();
     for (gone, left) in [(0, vec![1, 2, 3, 4]), (4, vec![1, 2, 3])] {
         done(&cluster.vivat(&["cluster", "remove", &gone.to_string()]));
-        await_voters(&cluster, &left);
+        cluster.await_voters(&left);
         assert_retires(&mut cluster, gone);
     }
     let unknown = cluster.vivat(&["cluster", "remove", "4"]);
@@ -247,39 +227,9 @@ fn masters_are_added_and_removed_the_leader_too_while_jobs_run() {
         describe(&refused)
     );
     cluster.restart_master(left[0]);
-    await_voters(&cluster, &[1, 2, 3]);
+    cluster.await_voters(&[1, 2, 3]);
     fs::remove_dir_all(cluster.path("another-out")).expect("the test wrote it");
     assert_sound(&cluster);
-}
-
-/// Restores a backup into a stopped master's directory and starts that master. The others
-/// then join with empty disks.
-fn restore(cluster: &mut Cluster, file: &str, first: usize) {
-    let dir = cluster.master_dir(first);
-    let dir = dir.to_str().expect("test paths are text");
-    let id = format!("{first}={}", cluster.raft_address_of(first));
-    let args = [
-        "cluster", "snapshot", "restore", file, "--dir", dir, "--id", &id,
-    ];
-    done(&cluster.vivat(&args));
-    let again = cluster.vivat(&args);
-    assert_eq!(
-        again.status.code(),
-        Some(EXIT_CONFLICT),
-        "{}",
-        describe(&again)
-    );
-    cluster.restart_master(first);
-    let mut there = vec![first];
-    for seat in others(first) {
-        await_voters(cluster, &there);
-        let place = format!("{seat}={}", cluster.raft_address_of(seat));
-        done(&cluster.vivat(&["cluster", "add", &place]));
-        cluster.restart_master(seat);
-        there.push(seat);
-        there.sort_unstable();
-    }
-    await_voters(cluster, &there);
 }
 
 #[test]
@@ -315,7 +265,7 @@ fn a_cluster_restored_from_a_backup_has_its_jobs_and_datasets() {
     let former_disks: Vec<_> = (0..SHAPE.masters)
         .map(|seat| cluster.lose_disk(seat))
         .collect();
-    restore(&mut cluster, "state.vivat", 0);
+    cluster.restore("state.vivat", 0);
 
     let after = cluster.show(&id).expect("the leader is well");
     assert_eq!(after.state(), "succeeded", "{}", after.0);
@@ -352,7 +302,7 @@ fn a_cluster_restored_from_a_backup_has_its_jobs_and_datasets() {
     );
     cluster.give_disk(2, &disk);
     cluster.restart_master(2);
-    await_voters(&cluster, &[0, 1, 2]);
+    cluster.await_voters(&[0, 1, 2]);
     assert_agree(&cluster);
 }
 
@@ -371,7 +321,7 @@ fn blocks_that_are_newer_than_the_restored_backup_are_found_and_removed() {
     for seat in 0..SHAPE.masters {
         cluster.lose_disk(seat);
     }
-    restore(&mut cluster, "state.vivat", 0);
+    cluster.restore("state.vivat", 0);
     cluster.await_status("the workers", |status| {
         status.workers_live() == SHAPE.workers as u64
     });
@@ -424,7 +374,7 @@ fn two_lost_disks_of_three_are_made_good_from_the_third() {
     cluster.await_end(2);
     done(&cluster.vivat(&args));
     cluster.lose_disk(2);
-    restore(&mut cluster, "state.vivat", 2);
+    cluster.restore("state.vivat", 2);
     load.assert_nothing_missing();
     load.submit(20);
     load.assert_nothing_missing();

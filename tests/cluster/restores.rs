@@ -10,13 +10,7 @@ const BACKUP: &str = "state.vivat";
 fn restore(cluster: &mut Cluster) {
     cluster.kill_master(0);
     cluster.lose_disk(0);
-    let dir = cluster.master_dir(0);
-    let dir = dir.to_str().expect("test paths are text");
-    let id = format!("0={}", cluster.raft_address_of(0));
-    cluster.run(&[
-        "cluster", "snapshot", "restore", BACKUP, "--dir", dir, "--id", &id,
-    ]);
-    cluster.restart_master(0);
+    cluster.restore(BACKUP, 0);
 }
 
 fn submit(cluster: &Cluster, value: u32, output: &str, flags: &[&str]) -> String {

@@ -101,6 +101,7 @@ impl Place for Compose {
             | Fault::LoseReplies
             | Fault::PauseWorker => None,
             Fault::GiveNotice
+            | Fault::DrainWorker
             | Fault::UnplugLeader
             | Fault::LeaveLeaderOneWorker
             | Fault::DeafenLeader
@@ -110,6 +111,9 @@ impl Place for Compose {
             | Fault::Upgrade
             | Fault::FillDisk
             | Fault::TurnClock => Some("only `--on containers` can do it".to_owned()),
+            Fault::WorkerLeaves => {
+                Some("only `--on processes` changes a worker's flags".to_owned())
+            }
             Fault::Partial(_) => Some("only `--on processes` has all partial faults".to_owned()),
         }
     }

@@ -299,6 +299,9 @@ impl Place for Containers {
         if matches!(fault, Fault::Partial(partial) if !partial.is_portable()) {
             return Some("only `--on processes` has all partial faults".to_owned());
         }
+        if fault == Fault::WorkerLeaves {
+            return Some("only `--on processes` changes a worker's flags".to_owned());
+        }
         let clock = fault == Fault::TurnClock && clock_library().is_none();
         clock.then(|| "libfaketime is missing (package faketime)".to_owned())
     }

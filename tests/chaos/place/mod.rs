@@ -79,6 +79,11 @@ pub trait Place {
     /// Starts a node again, with its old disk.
     fn start(&mut self, node: Node);
 
+    /// Starts a worker with `--leave-after`, and checks that it exits with 0.
+    fn run_until_it_leaves(&mut self, _worker: Node) {
+        unreachable!("refused by `cannot`");
+    }
+
     /// Pauses a node, which keeps its state.
     fn pause(&mut self, node: Node);
 

@@ -2,7 +2,7 @@
 //! link. Where the machine allows it, each worker has its own mounts and its own disk.
 
 use std::num::NonZeroU64;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use vivat_identity::{Credential, Keyring};
@@ -15,12 +15,15 @@ use super::{Place, STOPS_WITHIN, WORKERS_LOSE_PERCENT};
 use crate::faults::Fault;
 use crate::harness::network::{Fault as Broken, Link, way};
 use crate::harness::{Cluster, Extras, Process, Setup, Shape};
+use crate::home::JOB_DEADLINE;
 use crate::loads::RAW;
 use crate::partial::{Damage, Partial};
 use crate::store::Store;
 use crate::{MASTERS, Node, WORKERS, nodes};
 
 const SLOW_BYTES_PER_SECOND: u64 = 250_000;
+/// Long enough for a worker to get tasks, segments and blocks.
+const LEAVE_AFTER: &str = "--leave-after=15s";
 
 /// A cluster of processes.
 pub struct Processes {
@@ -80,6 +83,22 @@ impl Processes {
             disks,
             store,
         }
+    }
+
+    /// Returns the file of the cluster's authority.
+    pub fn authority_file(&self) -> PathBuf {
+        let identities = self.cluster.identities();
+        identities.expect("the cluster uses TLS").authority_file()
+    }
+
+    /// Kills all masters, loses their disks, and starts new ones from a backup.
+    pub fn restore(&mut self, backup: &Path) {
+        for seat in 0..MASTERS {
+            self.cluster.kill_master(seat);
+            self.cluster.lose_disk(seat);
+        }
+        let backup = backup.to_str().expect("test paths are text");
+        self.cluster.restore(backup, 0);
     }
 
     /// Returns why a partial fault is not possible on this machine.
@@ -165,7 +184,7 @@ impl Place for Processes {
         }
     }
 
-    fn shared_folder(&self) -> Option<std::path::PathBuf> {
+    fn shared_folder(&self) -> Option<PathBuf> {
         Some(self.lake.path().to_owned())
     }
 
@@ -196,6 +215,8 @@ impl Place for Processes {
             | Fault::KillQueryProcesses
             | Fault::LoseReplies
             | Fault::Upgrade
+            | Fault::DrainWorker
+            | Fault::WorkerLeaves
             | Fault::SlowLinks => None,
         }
     }
@@ -204,7 +225,7 @@ impl Place for Processes {
         self.process(node).id()
     }
 
-    fn install(&mut self, _node: Node, binary: Option<std::path::PathBuf>) {
+    fn install(&mut self, _node: Node, binary: Option<PathBuf>) {
         self.cluster.run_with(binary);
     }
 
@@ -233,6 +254,15 @@ impl Place for Processes {
             Node::Master(seat) => self.cluster.restart_master(seat),
             Node::Worker(number) => self.cluster.restart_worker(number),
         }
+    }
+
+    fn run_until_it_leaves(&mut self, worker: Node) {
+        let Node::Worker(number) = worker else {
+            unreachable!("{worker} is no worker");
+        };
+        self.cluster.restart_worker_with(number, &[LEAVE_AFTER]);
+        let status = self.process(worker).await_end(JOB_DEADLINE);
+        assert!(status.success(), "{worker} has not left cleanly: {status}");
     }
 
     fn pause(&mut self, node: Node) {

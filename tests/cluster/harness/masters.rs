@@ -1,11 +1,13 @@
-//! Masters that lose their disks, and masters that are added later.
+//! Masters that lose their disks, are restored, or are added later.
 
 use std::fs;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 
 use super::network::MasterAddresses;
-use super::{Cluster, DEADLINE, Master, run_master};
+use super::{Cluster, DEADLINE, Master, Status, describe, run_master};
+
+const EXIT_CONFLICT: i32 = 4;
 
 impl Cluster {
     /// The address of a master's Raft service.
@@ -29,6 +31,41 @@ impl Cluster {
         let lost = self.lose_disk(seat);
         fs::rename(disk, self.master_dir(seat)).expect("the test owns it");
         lost
+    }
+
+    /// Restores a backup into a stopped master's directory and starts that master. The others
+    /// then join with empty disks.
+    pub fn restore(&mut self, backup: &str, first: usize) {
+        let dir = self.master_dir(first);
+        let dir = dir.to_str().expect("test paths are text");
+        let id = format!("{first}={}", self.raft_address_of(first));
+        let args = [
+            "cluster", "snapshot", "restore", backup, "--dir", dir, "--id", &id,
+        ];
+        self.run(&args);
+        let again = self.vivat(&args);
+        let is_refused = again.status.code() == Some(EXIT_CONFLICT);
+        assert!(is_refused, "{}", describe(&again));
+        self.restart_master(first);
+
+        let mut there = vec![first];
+        for seat in (0..self.masters.len()).filter(|seat| *seat != first) {
+            self.await_voters(&there);
+            let place = format!("{seat}={}", self.raft_address_of(seat));
+            self.run(&["cluster", "add", &place]);
+            self.restart_master(seat);
+            there.push(seat);
+            there.sort_unstable();
+        }
+        self.await_voters(&there);
+    }
+
+    /// Waits until exactly these masters vote and all of them have the whole log.
+    pub fn await_voters(&self, seats: &[usize]) {
+        self.await_status("the expected voters, caught up", |status| {
+            let changes = status.0["seat_changes"].as_array().expect("a list");
+            voters(status) == seats && changes.is_empty() && status.is_caught_up()
+        });
     }
 
     /// Addresses for one more master.
@@ -62,4 +99,16 @@ impl Cluster {
     pub fn await_end(&mut self, seat: usize) -> ExitStatus {
         self.master(seat).await_end(DEADLINE)
     }
+}
+
+/// Returns the seats that vote, in order.
+fn voters(status: &Status) -> Vec<usize> {
+    let masters = status.0["masters"].as_array().expect("a list");
+    let voting = masters.iter().filter(|master| master["votes"] == true);
+    let mut seats: Vec<usize> = voting
+        .map(|master| master["id"].as_u64().expect("a seat"))
+        .map(|seat| usize::try_from(seat).expect("few"))
+        .collect();
+    seats.sort_unstable();
+    seats
 }

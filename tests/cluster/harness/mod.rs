@@ -324,8 +324,14 @@ impl Cluster {
 
     /// Starts a killed worker again, with the same directory.
     pub fn restart_worker(&mut self, index: usize) {
-        let process = self.run_worker(index, &self.workers[index].args);
-        self.workers[index].process = process;
+        self.restart_worker_with(index, &[]);
+    }
+
+    /// Does the same, this time with these arguments beside the usual ones.
+    pub fn restart_worker_with(&mut self, index: usize, own: &[&str]) {
+        let mut args = self.workers[index].args.clone();
+        args.extend(own.iter().map(|&arg| arg.to_owned()));
+        self.workers[index].process = self.run_worker(index, &args);
     }
 
     /// Kills a worker with SIGKILL. Its pid is gone when this returns.
