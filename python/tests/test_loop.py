@@ -51,7 +51,7 @@ def random_rows(dice: random.Random) -> list[dict[str, Any]]:
     return [{name: makers[name]() for name in names} for _ in range(dice.randint(1, 4))]
 
 
-@pytest.mark.parametrize("seed", [1, 2, 4, *map(slow, (0, 3, 5, 6, 7))])
+@pytest.mark.parametrize("seed", [1, *map(slow, (0, 2, 3, 4, 5, 6, 7))])
 def test_random_flow_equals_a_loop_and_reads_back_equal(seed: int) -> None:
     def dated(row: Any) -> Any:
         return {**row, "day": date(2026, 1, 1 + row["key"]) if row["key"] else None}
@@ -111,7 +111,7 @@ def test_one_schema_costs_no_second_call_also_after_reuse(
         cluster.remove("one-schema")
 
 
-@pytest.mark.parametrize("format", ["csv", "csv.zst"])
+@pytest.mark.parametrize("format", ["csv", slow("csv.zst")])
 def test_csv_files_get_one_header(format: str) -> None:
     flow = write_inputs([{"id": 1, "town": "a\nb"}], [], [{"town": "Rome", "id": 2, "more": "x"}])
     flow.save("out", format).save("one.csv")

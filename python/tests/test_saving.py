@@ -14,6 +14,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as some
 from pyarrow import parquet
+from slow_cases import slow
 
 import vivat
 from vivat import arrow, sinks
@@ -49,7 +50,7 @@ def read(data: bytes, format: str) -> Any:
     return parquet.ParquetFile(io.BytesIO(data)).read().to_pylist()
 
 
-@pytest.mark.parametrize("format", ["parquet", "jsonl"])
+@pytest.mark.parametrize("format", [slow("parquet"), "jsonl"])
 @PROPERTY
 @given(values=some.lists(VALUES, min_size=1, max_size=3), size=some.integers(1, 3))
 def test_what_is_accepted_reads_back_equal(format: str, values: list[Any], size: int) -> None:
@@ -61,7 +62,7 @@ def test_what_is_accepted_reads_back_equal(format: str, values: list[Any], size:
     assert read(data, format) == records
 
 
-@pytest.mark.parametrize("format", ["parquet", "jsonl"])
+@pytest.mark.parametrize("format", ["parquet", slow("jsonl")])
 @PROPERTY
 @given(data=some.data(), size=some.integers(1, 3))
 def test_columns_of_one_type_are_accepted(format: str, data: some.DataObject, size: int) -> None:
