@@ -12,11 +12,15 @@ from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
+import cloudpickle
 import pytest
 from conftest import BOOKS
 
 import vivat
 from vivat.flow import Flow
+
+# The functions travel as those of a script do. Otherwise each task would import pytest.
+cloudpickle.register_pickle_by_value(sys.modules[__name__])
 
 
 def lines_of_books() -> list[str]:
