@@ -50,14 +50,14 @@ impl Watch {
         Self { stop, thread }
     }
 
-    /// Returns true if the owner has exceeded its limit.
+    /// Returns true if a check has failed, such as that of the owner's limit.
     pub fn has_failed(&self) -> bool {
         self.thread.is_finished()
     }
 
     pub fn finish(self) -> Seen {
         drop(self.stop);
-        self.thread.join().expect("the owner has kept its limit")
+        self.thread.join().expect("its checks hold; see above")
     }
 }
 

@@ -109,6 +109,26 @@ fn worker_does_not_count_on_a_holder_that_has_just_died() {
 }
 
 #[test]
+fn worker_that_was_drained_earlier_does_not_count_on_it_either() {
+    let mut cluster = start(1, 2, "20s");
+    let pid = cluster.worker(1).id();
+    let nodes = parse(&cluster.vivat(&["node", "list", "-o", "json"]));
+    let mut nodes = nodes.as_array().expect("a list").iter();
+    let node = nodes.find(|node| node["pid"] == pid).expect("it is listed");
+    let drained = node["worker_id"].as_str().expect("ids are text");
+    cluster.run(&["node", "drain", drained, "--wait", "--deadline", "1s"]);
+
+    cluster.kill_worker(0);
+    cluster.worker(1).terminate();
+    cluster.add_worker();
+
+    let worker = cluster.worker(1);
+    assert!(worker.await_end(DEADLINE).success(), "{}", worker.log());
+    let numbers = String::from_utf8(cluster.run(&["data", "cat", "numbers"])).expect("it is text");
+    assert_eq!(numbers.lines().count(), LINES);
+}
+
+#[test]
 fn command_that_must_not_be_repeated_fails_its_job_if_its_worker_must_end() {
     let mut cluster = start(1, 1, "4s");
     let mapper = "mapper=sh -c 'echo reporter:status:begun >&2; sleep 600'";

@@ -2,7 +2,9 @@
 
 use std::fs;
 
-use crate::harness::{Cluster, Shape, describe};
+use vivat_testkit::moto::{Moto, create_bucket};
+
+use crate::harness::{Cluster, Extras, Shape, command, describe};
 
 const BACKUP: &str = "state.vivat";
 
@@ -81,6 +83,8 @@ fn jobs_of_a_backup_commit_once_and_new_ones_are_not_taken_for_their_namesakes()
     cluster.await_success(&queued[0]);
     cluster.await_success(&new[0]);
     assert_fails(&cluster, &new[1], "an earlier job with the same number");
+    cluster.run(&["job", "retry", &new[1]]);
+    assert_fails(&cluster, &new[1], "an earlier job with the same number");
     assert_eq!(values(&cluster, "table"), "n 1 3 4 ");
 }
 
@@ -104,4 +108,49 @@ fn job_of_a_backup_leaves_what_an_earlier_job_has_written_after_it() {
 
     assert_fails(&cluster, &later, "the masters come from a backup");
     assert_eq!(values(&cluster, "folder"), "n 1 ");
+}
+
+#[test]
+fn job_of_a_backup_leaves_the_objects_that_it_has_published() {
+    let Some(moto) = Moto::start() else {
+        return;
+    };
+    create_bucket(moto.port(), "lake");
+    let variables = Moto::environment(moto.port(), "a secret of the test");
+    let assignments = variables
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"));
+    let extras = Extras {
+        worker_launchers: vec![["env".to_owned()].into_iter().chain(assignments).collect()],
+        ..Extras::default()
+    };
+    let shape = Shape {
+        workers: 0,
+        ..Shape::ONE_MASTER
+    };
+    let mut cluster = Cluster::start_with(shape, &extras);
+    let stdout = |cluster: &Cluster, line: &str| {
+        let mut vivat = command(cluster.dir());
+        vivat.envs(variables.clone()).args(line.split(' '));
+        vivat.env("VIVAT_CLUSTER", cluster.addresses());
+        let output = vivat.output().expect("the binary starts");
+        assert!(output.status.success(), "{}", describe(&output));
+        String::from_utf8(output.stdout).expect("it is text")
+    };
+    let input = cluster.path("words.txt");
+    fs::write(&input, "old\n").expect("it is ours");
+    let line = format!(
+        "submit word-count file://{} --output s3://lake/counts --reducers 1",
+        input.display()
+    );
+    let id = stdout(&cluster, &line).trim().to_owned();
+    cluster.run(&["cluster", "snapshot", "save", BACKUP]);
+    cluster.add_worker();
+    cluster.await_success(&id);
+
+    fs::write(&input, "new\n").expect("it is ours");
+    restore(&mut cluster);
+    cluster.await_success(&id);
+
+    assert_eq!(stdout(&cluster, &format!("job output {id}")), "old\t1\n");
 }

@@ -15,13 +15,12 @@ use vivat_client::{ClientError, LeaderClient};
 use vivat_failpoint::point;
 use vivat_proto::v1::{self, LeaveMode};
 use vivat_shared::ids::WorkerEpoch;
-use vivat_shared::logs::job_of_log_dataset;
 
 use crate::blocks::Blocks;
 use crate::dir::WorkerDir;
 use crate::held::Held;
 use crate::leader::{is_stale, is_unknown_call};
-use crate::session::ask_to_drain;
+use crate::session::{ask_to_drain, newest_datasets};
 use crate::shared_attempts::SharedAttempts;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -42,8 +41,6 @@ const PAUSE_AFTER_STALL: Duration = Duration::from_secs(300);
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// Older masters drain only with a deadline, so they get one of some years.
 const DISTANT_DEADLINE: Duration = Duration::from_secs(1 << 28);
-/// A request names this many of the newest datasets.
-const DATASETS_NAMED_MAX: usize = 1_024;
 
 /// Takes a worker out of the cluster. The worker must be shut down afterwards.
 #[derive(Debug)]
@@ -104,7 +101,7 @@ impl Progress {
                 tracing::warn!("cannot leave when idle until all masters are upgraded");
             }
             Some(answer) if drop_delay(answer).is_some() => {}
-            // Newer masters count such blocks, and give a reason.
+            // Only masters before 0.7.0 keep a worker without a count or a reason.
             Some(answer) if is_unneeded(answer) => {
                 tracing::info!("cannot leave yet: other holders of its blocks are silent");
             }
@@ -298,7 +295,7 @@ impl Departure {
             mode: mode.into(),
             deadline_ms: deadline.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
             may_drop,
-            datasets: self.newest_datasets(),
+            datasets: newest_datasets(&self.blocks),
         };
         let mut answer = self
             .leader
@@ -339,7 +336,8 @@ impl Departure {
                 ..v1::LeaveClusterResponse::default()
             });
         }
-        let left = ask_to_drain(&self.leader, worker, deadline.unwrap_or(DISTANT_DEADLINE)).await?;
+        let deadline = deadline.unwrap_or(DISTANT_DEADLINE);
+        let left = ask_to_drain(&self.leader, worker, &self.blocks, deadline).await?;
         Ok(v1::LeaveClusterResponse {
             has_left: left == v1::LeaveResponse::default(),
             is_draining: true,
@@ -348,18 +346,6 @@ impl Departure {
             segments_needed: left.segments_needed,
             ..v1::LeaveClusterResponse::default()
         })
-    }
-
-    fn newest_datasets(&self) -> Vec<u64> {
-        self.blocks
-            .store()
-            .datasets(None, usize::MAX)
-            .into_iter()
-            .rev()
-            .filter(|dataset| job_of_log_dataset(*dataset).is_none())
-            .take(DATASETS_NAMED_MAX)
-            .map(|dataset| dataset.0)
-            .collect()
     }
 }
 

@@ -269,8 +269,9 @@ impl WorkerHandle {
     /// latest, whatever is left.
     pub async fn leave(self, within: Duration) {
         let (leader, registered) = (self.leader.clone(), self.registered.clone());
-        self.end_after(leave(&leader, &registered, handover_time(within)), within)
-            .await;
+        let blocks = self.blocks.clone();
+        let handover = leave(&leader, &registered, &blocks, handover_time(within));
+        self.end_after(handover, within).await;
     }
 
     async fn end_after(self, handover: impl Future<Output = ()>, within: Duration) {

@@ -77,6 +77,13 @@ pub trait StagedFile: Write {
     }
 }
 
+/// Takes the part of a job whose result is published already.
+impl StagedFile for io::Sink {
+    fn finish(self: Box<Self>) -> io::Result<Option<String>> {
+        Ok(None)
+    }
+}
+
 /// The stamp of a staged file, now or later.
 pub enum Finishing {
     /// The file is complete.

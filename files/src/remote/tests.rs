@@ -1,4 +1,4 @@
-//! Tests of what secrets open, against servers that record their requests.
+//! Tests of secrets and downloads, against servers that record their requests.
 
 use std::fs;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
+use vivat_shared::ids::JobId;
 use vivat_shared::networks::Networks;
 
 use super::*;
@@ -253,5 +254,19 @@ fn secret_that_would_need_the_machines_role_or_has_a_mistake_makes_no_client() {
             worker.object("lake", "ada", &format!("{scheme}://b/x")),
             expected,
         );
+    }
+}
+
+#[tokio::test]
+async fn plan_reads_the_download_of_its_own_job_and_not_that_of_a_namesake() {
+    let server = Server::start().await;
+    let location = Location::parse(&format!("{}/feed", server.url)).unwrap();
+    let object = Stores::for_client().object(&location).unwrap();
+    let downloads = Downloads::default();
+    for (submitted_at_ms, asks_server) in [(5, true), (5, false), (6, true)] {
+        let of_plan = downloads.for_job(JobId(1), 0).submitted_at(submitted_at_ms);
+        assert!(of_plan.find(&object).await.unwrap().crc32c.is_some());
+        let requests = std::mem::take(&mut *server.requests.lock());
+        assert_eq!(!requests.is_empty(), asks_server, "{submitted_at_ms}");
     }
 }

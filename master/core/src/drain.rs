@@ -1,8 +1,8 @@
 //! Answers "may this worker go?": for a drain, SIGTERM, a worker that leaves, and `node remove`.
 //!
 //! A worker may go when it holds nothing that is needed: attempts, blocks, segments, downloads and
-//! uploads. Another copy of a block counts only if it lasts, and if its holder was heard from since
-//! nothing else has kept the worker. A dead worker stays registered until its lease ends, and spot
+//! uploads. Another copy of a block counts only if it lasts, and if its holder has called after
+//! the worker had nothing else left. A dead worker stays registered until its lease ends, and spot
 //! machines often go together. So the log alone does not prove that a copy exists.
 //!
 //! The leader asks [`Departures`], which knows that time. `apply` asks [`logged_holdings`], and the
@@ -163,7 +163,7 @@ impl Departures {
         all
     }
 
-    /// Lets only new words of other holders count for a worker, which is about to go after all.
+    /// Makes a worker wait for new calls of the other holders, because it is about to stop.
     pub fn ask_anew(&mut self, worker: WorkerId) {
         self.0.remove(&worker);
     }
@@ -386,10 +386,11 @@ fn count_segments(state: &State, all: &mut BTreeMap<WorkerId, Holdings>) {
 /// A worker that leaves by itself stays for that only while another one could read them. If the
 /// number of machines is capped, no such worker may come before it has gone.
 fn add_downloads(state: &State, all: &mut BTreeMap<WorkerId, Holdings>) {
-    let has_reader = || state.reliance().runners(Occasion::Now).next().is_some();
-    let stays =
-        |worker: &Worker| worker.is_registered() && (!worker.has_own_drain() || has_reader());
     for job in state.active.iter().filter_map(|job| state.job(*job)) {
+        let could_read = |other| state.reliance().would_run_for(other, job, Occasion::Now);
+        let stays = |worker: &Worker| {
+            worker.is_registered() && (!worker.has_own_drain() || state.workers().any(could_read))
+        };
         for holder in job.reported.lasting.all::<DownloadHolder>() {
             let worker = WorkerId(holder.worker);
             if holder.retries == job.retries

@@ -11,7 +11,7 @@ use vivat_shared::attempt::{
 use vivat_shared::compat;
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock, ReplicatedBlock};
 use vivat_shared::details::{
-    Details, DownloadHolder, DownloadSource, JobOrigin, ScheduledRun, SideFilePin,
+    Details, DownloadHolder, DownloadSource, JobOrigin, RestoredJob, ScheduledRun, SideFilePin,
 };
 use vivat_shared::features::Feature;
 use vivat_shared::identity::Name;
@@ -66,6 +66,8 @@ fn grant_details(state: &State, job: &Job, task: TaskId, worker: WorkerId) -> De
             let submitted_at_ms = job.submitted_at_ms;
             details.add(&JobOrigin { submitted_at_ms });
         }
+    } else if task.kind == TaskKind::Reduce {
+        details.extend(job.reported.lasting.all::<RestoredJob>());
     }
     details.extend(grant_terms(state, job, task, worker));
     details.extend(download_sources(state, job, worker));

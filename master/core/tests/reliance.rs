@@ -213,6 +213,16 @@ fn download_does_not_keep_a_worker_whose_time_is_up_if_nobody_could_read_it() {
 }
 
 #[test]
+fn download_does_not_keep_it_for_a_worker_that_cannot_run_the_job() {
+    let workers = "register alpha features=task.secrets; register beta";
+    let job = "announce worker-1 1 lake=all; submit job secrets=lake";
+    let mut runner = started(&[workers, job, &format!("{PLANNED} downloaded=5")]);
+    assert!(logged_holdings(runner.state(), WorkerId(1)).is_needed());
+    run(&mut runner, "leave worker-1 final; leave worker-1 final");
+    assert!(runner.state().worker(WorkerId(1)).is_none());
+}
+
+#[test]
 fn maps_on_a_disk_that_fails_count_while_the_scheduler_finds_no_other_worker() {
     let mut runner = started(&[
         "register alpha; register beta; submit job reducers=1",

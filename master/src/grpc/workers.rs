@@ -364,7 +364,9 @@ impl WorkerService for Services {
         let leader = self.leader_for_worker()?;
         let (caller, request) = opened(request)?;
         let worker = self.calling_worker(&caller, request.worker)?;
-        let holdings = leader.leave(worker, request.deadline_ms).await;
+        let holdings = leader
+            .leave(worker, request.deadline_ms, &request.datasets)
+            .await;
         let holdings = holdings.map_err(|error| self.status(error))?;
         Ok(Response::new(v1::LeaveResponse {
             attempts_held: holdings.attempts,

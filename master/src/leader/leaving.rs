@@ -20,7 +20,7 @@ use super::{Leader, LeaderError};
 const DEADLINE_SLACK_MS: u64 = 500;
 /// Each look at the draining workers reads all their blocks.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// The removal of a worker waits at least this long for a word from the other holders.
+/// The removal of a worker waits at least this long for calls of the other holders.
 const REMOVAL_WAIT_MIN: Duration = Duration::from_secs(3);
 const REMOVAL_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -177,6 +177,7 @@ impl Leader {
     }
 
     /// Drains a worker, so that its attempts end within `deadline_ms`. Returns what keeps it.
+    /// `datasets` are on its disk.
     ///
     /// # Errors
     ///
@@ -185,8 +186,10 @@ impl Leader {
         &self,
         worker: WorkerEpoch,
         deadline_ms: u64,
+        datasets: &[u64],
     ) -> Result<Holdings, LeaderError> {
         self.hear(worker)?;
+        self.note_held_datasets(worker.worker, datasets);
         self.drain_within(worker, deadline_ms).await?;
         self.holdings(worker.worker).await
     }
@@ -197,8 +200,8 @@ impl Leader {
         let deadline = Instant::now() + self.silence_allowed().max(REMOVAL_WAIT_MIN);
         loop {
             let holdings = self.holdings(worker).await?;
-            let awaits_word = matches!(holdings.other_holder, Some((_, Objection::Silent)));
-            if !awaits_word || Instant::now() >= deadline {
+            let awaits_call = matches!(holdings.other_holder, Some((_, Objection::Silent)));
+            if !awaits_call || Instant::now() >= deadline {
                 return Ok(holdings);
             }
             tokio::time::sleep(REMOVAL_LOOK_INTERVAL).await;
@@ -213,6 +216,11 @@ impl Leader {
     }
 
     async fn drain_within(&self, worker: WorkerEpoch, deadline_ms: u64) -> Result<(), LeaderError> {
+        // It may have been draining for days, and another holder may have died a moment ago.
+        let is_news = self.sessions().note_stopping(worker);
+        if is_news {
+            self.departures.departures.lock().ask_anew(worker.worker);
+        }
         let by_ms = self.raft.age_ms(self.term).saturating_add(deadline_ms);
         let is_soon = |known: &Worker| {
             let known_ms = known.drained_by_age_ms;
@@ -229,8 +237,6 @@ impl Leader {
             draining: true,
             deadline_ms: Some(deadline_ms),
         };
-        // It may have been draining for days.
-        self.departures.departures.lock().ask_anew(worker.worker);
         self.propose_one(drain).await?;
         tracing::info!(worker_id = %worker.worker, deadline_ms, "worker leaves");
         self.look_at_blocks();

@@ -84,3 +84,17 @@ async fn worker_waits_for_an_upload_whose_first_block_is_on_its_way() {
     assert_eq!(leave(&cluster, &chosen).await.uploads, 1);
     assert!(leave(&cluster, &later).await.has_left);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopping_worker_waits_for_an_upload_that_only_it_knows_to_be_there() {
+    let (cluster, dataset) = cluster_with_dataset().await;
+    let worker = Worker::register(&cluster, "stopping").await;
+    let request = v1::LeaveRequest {
+        worker: Some(worker.epoch.into()),
+        deadline_ms: 0,
+        datasets: vec![dataset],
+    };
+    let mut leader = client(cluster.leader_channel().await);
+    let answer = leader.leave(request).await.unwrap().into_inner();
+    assert!(answer.reason.contains("upload"), "{answer:?}");
+}

@@ -41,3 +41,13 @@ impl Detail for RestoredJob {
         format!("{:08x}", !self.retries)
     }
 }
+
+/// A plan has found the result of another job with the same id. A retry must not take that for the
+/// job's own.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct NamesakeResult {}
+
+impl Detail for NamesakeResult {
+    const KIND: &'static str = "results-of-namesakes";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
+}

@@ -186,15 +186,20 @@ pub fn check_may_go(world: &mut World, at: MasterAt, worker: WorkerId) {
             && own.downloads.contains(&(job.id, job.retries))
             && holders.any(|holder| holder.worker == worker.0 && holder.retries == job.retries)
     };
-    let could_read = |other: &WorkerView| {
-        let status = other.health.as_ref().map(|health| health.status);
-        other.state == WorkerState::Live && status != Some(HealthStatus::Unhealthy)
+    let must_stay_for = |job: &&Job| {
+        let could_read = |other: &WorkerView| {
+            let status = other.health.as_ref().map(|health| health.status);
+            let suits = |other: &Worker| other.can_read_for(job) && other.has_secrets_for(job);
+            other.state == WorkerState::Live
+                && status != Some(HealthStatus::Unhealthy)
+                && state.worker(other.worker_id).is_some_and(suits)
+        };
+        own.leaving.is_none() || view::workers(state).iter().any(could_read)
     };
-    let must_stay = own.leaving.is_none() || view::workers(state).iter().any(could_read);
-    let download = state.jobs().find(needs_download).map(|job| job.id);
+    let download = state.jobs().filter(needs_download).find(must_stay_for);
     if let Some(detail) = last_copy {
         report(world, "last copy", detail);
-    } else if must_stay && let Some(job) = download {
+    } else if let Some(job) = download.map(|job| job.id) {
         let detail = format!("{worker} may go with the download of {job}");
         report(world, "download", detail);
     }

@@ -24,9 +24,6 @@ const REPEATED_MAX: usize = 100;
 /// Stops the run after this many failures.
 const FAILURES_MAX: usize = 5;
 
-/// Seeds that once found a bug, and what they found.
-const REGRESSIONS: [(u64, &str); 0] = [];
-
 /// The commands that no seed generates, and why.
 const NEVER_GENERATED: [(&str, &str); 1] = [(
     "Admission",
@@ -134,14 +131,4 @@ fn run_shrinks_to_the_faults_that_matter_and_can_be_repeated() {
 #[test]
 fn different_seeds_give_different_runs() {
     assert!(run(1, true).trace != run(2, true).trace);
-}
-
-#[test]
-fn seeds_that_found_something_once_find_it_no_more() {
-    for (seed, what) in REGRESSIONS {
-        let run = run(seed, false);
-        if let Some(violation) = &run.violation {
-            panic!("{what}\n{}", describe(seed, violation));
-        }
-    }
 }

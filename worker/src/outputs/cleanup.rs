@@ -6,7 +6,7 @@ use vivat_files::remote::Waiting;
 use vivat_shared::ids::{JobId, TaskKind};
 use vivat_shared::job::is_url;
 
-use super::{output_owner, part_id};
+use super::{may_repeat_a_name, output_owner, part_id};
 use crate::attempt::Services;
 use crate::held::Grant;
 
@@ -28,6 +28,10 @@ pub(crate) fn discard_output(services: &Services, grant: &Grant) {
 
 /// Deletes an attempt's part. Blocks of a dataset go after the next report of all blocks.
 fn discard_part(services: &Services, grant: &Grant) {
+    // It goes with the commit, or when the job has ended.
+    if may_repeat_a_name(grant) {
+        return;
+    }
     let layout = Layout::from_spec(&grant.spec);
     let waiting = services.waiting(grant);
     let output = Output::new(

@@ -11,6 +11,7 @@ pub(crate) mod part;
 pub(crate) mod place;
 
 use vivat_files::output::{Gate, JobPast, Owner, Part};
+use vivat_shared::details::RestoredJob;
 use vivat_shared::ids::TaskKind;
 
 use crate::held::Grant;
@@ -25,6 +26,12 @@ pub(crate) fn output_owner(grant: &Grant) -> Owner {
 
 fn job_past(grant: &Grant) -> JobPast {
     JobPast::from_grant(&grant.details, grant.retries)
+}
+
+/// Returns true if the name of an attempt's part may be that of a published one. A job of a backup
+/// gives the numbers of its forgotten attempts again, and objects are published where they are.
+fn may_repeat_a_name(grant: &Grant) -> bool {
+    grant.details.all::<RestoredJob>().next().is_some()
 }
 
 /// Returns what stops an attempt before a step that would do harm if it came late.

@@ -14,8 +14,8 @@ use vivat_shared::task_settings::names_results;
 
 use super::dataset::{begin_dataset_part, block_fault};
 use super::delta::open_delta_table;
-use super::part_id;
 use super::place::required_output;
+use super::{may_repeat_a_name, part_id};
 use crate::attempt::{Attempt, Fault};
 use crate::datasets::DatasetPart;
 
@@ -72,15 +72,19 @@ impl<'a> StagedPart<'a> {
             }
         } else {
             let output = required_output(attempt)?;
+            let is_committed = || {
+                let answer = output.is_committed();
+                answer.map_err(|cause| attempt.unless_stopped(cause))
+            };
             // Otherwise each try would do all its work, and run its commands, only to fail.
             let terms = attempt.grant.details.get::<GrantTerms>();
             if terms.is_some_and(|terms| terms.is_store_away) {
-                output
-                    .is_committed()
-                    .map_err(|cause| attempt.unless_stopped(cause))?;
+                is_committed()?;
             }
-            let file = if names_results(attempt.step) {
+            let file: Option<Box<dyn StagedFile>> = if names_results(attempt.step) {
                 None
+            } else if may_repeat_a_name(attempt.grant) && is_committed()? {
+                Some(Box::new(io::sink()))
             } else {
                 Some(output.create_part(part_id(attempt.grant))?)
             };

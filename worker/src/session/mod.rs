@@ -43,7 +43,7 @@ use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::Shuffle;
 use crate::slots::Slots;
 
-pub(crate) use self::leave::{ask_to_drain, leave};
+pub(crate) use self::leave::{ask_to_drain, leave, newest_datasets};
 pub(crate) use self::peers::PeerChecks;
 pub(crate) use self::shut_out::ShutOut;
 

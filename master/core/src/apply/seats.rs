@@ -74,6 +74,7 @@ fn begin_anew(context: &mut Context<'_>) {
     state.last_job += NUMBERS_SKIPPED;
     state.last_epoch += NUMBERS_SKIPPED;
     state.directory.skip(NUMBERS_SKIPPED);
+    // This rule is newer than that level. No log has this command: a restore applies it offline.
     if state.level >= Level::V0_5 {
         mark_restored_jobs(state);
     }

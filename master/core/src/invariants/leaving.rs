@@ -1,10 +1,11 @@
 //! S27: a worker that leaves takes no needed block, attempt or finished task with it.
 
+use vivat_shared::health::HealthStatus;
 use vivat_shared::ids::WorkerId;
 
 use super::{Violation, ensure};
 use crate::leaving::LeaveRequest;
-use crate::state::{Job, Lifetime, State};
+use crate::state::{Job, Lifetime, Presence, State, Worker};
 
 /// Compares the states just before and just after one `LeaveCluster` of a worker.
 #[must_use]
@@ -14,12 +15,13 @@ pub fn check_leaving(before: &State, after: &State, request: LeaveRequest) -> Ve
     let (Some(known), None) = (before.worker(id), after.worker(id)) else {
         return Vec::new();
     };
-    let is_safe = |holders: &[WorkerId]| {
-        !holders.contains(&id)
-            || holders
-                .iter()
-                .any(|holder| after.reliance().copy_lasts(*holder).is_ok())
+    // This does not ask `Reliance`, or a mistake there would pass the check, too.
+    let stays = |holder: &WorkerId| {
+        let is_live = |holder: &Worker| holder.presence == Presence::registered(false);
+        let status = after.health().get(*holder).map(|health| health.status);
+        after.worker(*holder).is_some_and(is_live) && status != Some(HealthStatus::Unhealthy)
     };
+    let is_safe = |holders: &[WorkerId]| !holders.contains(&id) || holders.iter().any(stays);
     let mut violations = Vec::from_iter(ensure(known.running.is_empty(), "S27", || {
         format!("{id} has left with attempts")
     }));

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::capacity::{Capacities, Rank, TaskRequest};
 use super::permission::{self, has_resources};
-use super::second_opinion::{Question, rests};
+use super::second_opinion::{Question, asks_for_no_tasks};
 use super::stalls::stalling;
 use crate::state::{Lane, Worker};
 
@@ -107,7 +107,7 @@ impl Candidates {
         let is_spare = |at| {
             let worker = capacities.worker(at);
             !is_avoided(at)
-                && !rests(capacities.state, capacities.liveness, worker)
+                && !asks_for_no_tasks(capacities.state, capacities.liveness, worker)
                 && !stalling.contains(&worker.id)
         };
         let spare = self.eligible.iter().any(|&at| is_spare(at));
@@ -148,7 +148,8 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     if !doubted.is_empty() {
         narrow(&mut permitting, |at| {
             let worker = capacities.worker(at);
-            !doubted.contains(&worker.id) && !rests(capacities.state, capacities.liveness, worker)
+            !doubted.contains(&worker.id)
+                && !asks_for_no_tasks(capacities.state, capacities.liveness, worker)
         });
     }
     if !permitting.is_empty() {

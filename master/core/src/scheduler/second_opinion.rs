@@ -24,7 +24,7 @@ pub(crate) fn avoided(active: &Active, task: TaskId) -> Vec<WorkerId> {
 }
 
 /// Returns true if a worker would give no opinion now, because it asks for no tasks.
-pub(super) fn rests(state: &State, liveness: &LivenessView, worker: &Worker) -> bool {
+pub(super) fn asks_for_no_tasks(state: &State, liveness: &LivenessView, worker: &Worker) -> bool {
     let answer = liveness.reliance(state).would_run(worker, Occasion::Now);
     matches!(answer, Err(Objection::Resting | Objection::Collecting))
 }
@@ -160,7 +160,7 @@ impl<'a> Question<'a> {
             .iter()
             .filter_map(|opinion| self.state.worker(opinion.worker));
         Drawbacks {
-            is_resting: rests(self.state, self.liveness, worker),
+            is_resting: asks_for_no_tasks(self.state, self.liveness, worker),
             own_opinion: opinions
                 .given_by(self.task, worker.id)
                 .map(|own| Shortfall {

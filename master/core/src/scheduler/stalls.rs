@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use vivat_shared::health::{HealthStatus, Stillness, Wait};
+use vivat_shared::health::{Stillness, Wait};
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 
 use super::LivenessView;
@@ -51,12 +51,8 @@ pub fn rescues(state: &State, liveness: &LivenessView) -> Rescues {
         rescues: Rescues::default(),
     };
 
-    for (worker, health) in state.health().iter() {
-        if health.status == HealthStatus::Unhealthy
-            && let Some(worker) = state.worker(worker)
-        {
-            run.empty(worker);
-        }
+    for worker in state.reliance().unhealthy() {
+        run.empty(worker);
     }
     let mut searches = 0;
     for (attempt, worker, stillness) in still.stalled() {

@@ -227,6 +227,14 @@ impl<'a> Reliance<'a> {
         workers.filter(move |worker| self.would_run(worker, occasion).is_ok())
     }
 
+    /// Returns the workers whose attempts should move to others.
+    pub(crate) fn unhealthy(self) -> impl Iterator<Item = &'a Worker> {
+        let marked = self.state.health.iter();
+        marked
+            .filter(|(_, health)| health.status == HealthStatus::Unhealthy)
+            .filter_map(move |(worker, _)| self.state.worker(worker))
+    }
+
     /// Returns true if a worker would run a task of this job: it also sees the job's files, and has
     /// its secrets.
     #[must_use]
