@@ -118,6 +118,18 @@ struct Question {
     /// Since when only the silence of other holders could keep the worker.
     free_since_ms: u64,
     asked_ms: u64,
+    /// When the worker itself has last asked.
+    requested_ms: Option<u64>,
+}
+
+impl Question {
+    fn new(now_ms: u64) -> Self {
+        Self {
+            free_since_ms: now_ms,
+            asked_ms: now_ms,
+            requested_ms: None,
+        }
+    }
 }
 
 impl Departures {
@@ -147,10 +159,7 @@ impl Departures {
                 self.0.remove(&worker);
                 continue;
             }
-            let question = self.0.entry(worker).or_insert(Question {
-                free_since_ms: now_ms,
-                asked_ms: now_ms,
-            });
+            let question = self.0.entry(worker).or_insert(Question::new(now_ms));
             question.asked_ms = now_ms;
             free.insert(worker);
         }
@@ -163,9 +172,20 @@ impl Departures {
         all
     }
 
-    /// Makes a worker wait for new calls of the other holders, because it is about to stop.
+    /// Makes a worker wait for new calls of the other holders. It may have been draining for days,
+    /// and one of them may have died a moment ago.
     pub fn ask_anew(&mut self, worker: WorkerId) {
         self.0.remove(&worker);
+    }
+
+    /// Does the same when a worker begins to ask for itself, but not while it repeats that.
+    pub fn note_request(&mut self, worker: WorkerId, now_ms: u64) {
+        let question = self.0.entry(worker).or_insert(Question::new(now_ms));
+        let is_repeated = |last_ms: u64| now_ms < last_ms + QUESTION_LIFE_MS;
+        if !question.requested_ms.is_some_and(is_repeated) {
+            question.free_since_ms = now_ms;
+        }
+        question.requested_ms = Some(now_ms);
     }
 
     /// Asks about all draining workers, so that the answer is ready when somebody wants it. Forgets

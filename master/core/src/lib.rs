@@ -38,8 +38,8 @@ pub use query::{
 };
 pub use scheduler::{
     AttemptLiveness, Demand, LastTurns, LivenessView, Rescues, ShortJob, SpareSlot, WorkerLiveness,
-    backups, demand, fill_spare_slots, grant_ahead, next_control, overtaken, permits, rescues,
-    schedule, short_job, suits,
+    backups, demand, fill_spare_slots, grant_ahead, may_need_rescues, next_control, overtaken,
+    permits, rescues, schedule, short_job, suits,
 };
 pub use snapshot::SnapshotError;
 pub use state::{HashPoint, State};

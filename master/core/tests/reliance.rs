@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use vivat_core::drain::{Departures, Holdings, LeaderKnowledge, logged_holdings};
 use vivat_core::placement::{CopyBounds, CopyOrder, DiskView, replication};
 use vivat_core::state::{Objection, Observed};
-use vivat_core::{State, duties};
+use vivat_core::{State, duties, may_need_rescues};
 use vivat_shared::ids::WorkerId;
 
 use crate::script::Runner;
@@ -90,6 +90,32 @@ fn copy_counts_only_after_its_holder_was_heard_from_again() {
     assert!(ask(&mut departures, runner.state(), 2_000, 1_001).may_go(false));
     departures.ask_anew(WorkerId(2));
     assert!(!ask(&mut departures, runner.state(), 3_000, 1_001).may_go(false));
+}
+
+#[test]
+fn first_request_of_a_drained_worker_waits_for_the_other_holder_once_more() {
+    let runner = started(&[DATASET, "drain worker-2 on"]);
+    let mut departures = Departures::default();
+    ask(&mut departures, runner.state(), 1_000, 1_000);
+    assert!(ask(&mut departures, runner.state(), 2_000, 1_500).may_go(false));
+    for (now_ms, heard_ms, may_go) in [(3_000, 2_500, false), (4_000, 3_500, true)] {
+        departures.note_request(WorkerId(2), now_ms);
+        let holdings = ask(&mut departures, runner.state(), now_ms, heard_ms);
+        assert_eq!(holdings.may_go(false), may_go);
+    }
+}
+
+#[test]
+fn silent_holder_is_a_better_source_than_a_disk_that_fails() {
+    for (broken, silent) in [(1, 2), (2, 1)] {
+        let mut runner = started(&[DATASET]);
+        mark_disk(&mut runner, &format!("worker-{broken}"));
+        let view = DiskView {
+            observed: Observed::default().with(Objection::Silent, [WorkerId(silent)].into()),
+            ..disks(runner.state())
+        };
+        assert_eq!(ends(&copies(runner.state(), &view)), [(silent, 3)]);
+    }
 }
 
 #[test]
@@ -335,4 +361,83 @@ fn backup_that_waits_behind_its_stalled_attempt_makes_room_for_another() {
         rescues.contains("worker-1 abandons job-1.0.0.map-0.2"),
         "{rescues}"
     );
+}
+
+#[test]
+fn stalled_task_prefers_a_worker_on_which_it_has_failed_to_one_on_which_it_has_stalled() {
+    let mut runner = started(&[
+        "register alpha; register beta; register gamma; submit job reducers=1",
+        PLANNED,
+        "assign worker-2 job-1.0.0.map-0; killed worker-2 job-1.0.0.map-0.1 stalled",
+        "assign worker-3 job-1.0.0.map-0; failed worker-3 job-1.0.0.map-0.2 program",
+        "assign worker-1 job-1.0.0.map-0; beat worker-1 job-1.0.0.map-0.3=31000; judge-health",
+    ]);
+    let rescues = run(&mut runner, &format!("rescues {ALL}"));
+    assert!(rescues.contains("worker-3"), "{rescues}");
+}
+
+#[test]
+fn second_opinion_is_not_awaited_for_ever_from_a_worker_whose_attempts_stall() {
+    let mut runner = started(&[
+        "register alpha; register beta; submit job reducers=1",
+        PLANNED,
+        "assign worker-2 job-1.0.0.map-0 job-1.0.0.map-1",
+        "failed worker-2 job-1.0.0.map-0.1 not-found; failed worker-2 job-1.0.0.map-1.1 not-found",
+        "assign worker-1 job-1.0.0.map-0; beat worker-1 job-1.0.0.map-0.2=31000; judge-health",
+    ]);
+    for (now_ms, is_over) in [(1_000, false), (40_000, true)] {
+        run(&mut runner, &format!("now {now_ms}; drain worker-1 off"));
+        let grants = run(&mut runner, "schedule worker-1=0 worker-2=9c");
+        assert_eq!(grants.contains("map-1"), is_over, "{grants}");
+        let rescues = run(&mut runner, "rescues worker-1=0 worker-2=9c");
+        assert_eq!(rescues.contains("worker-2"), is_over, "{rescues}");
+    }
+}
+
+#[test]
+fn reduce_that_must_not_be_repeated_is_asked_to_move_and_not_revoked() {
+    let mut runner = started(&[
+        "register alpha programs=exec; register beta programs=exec features=absences",
+        "submit job program=exec attempts=1 speculation=off reducers=1",
+        PLANNED,
+        MAPPED,
+        "assign worker-2 job-1.0.0.reduce-0",
+        "unreachable worker-2 job-1.0.0.reduce-0.1 job-1.0.0.map-1.1 worker-1 gone",
+        "judge worker-1 job-1.0.0.map-1.1 healthy",
+    ]);
+    assert!(!may_need_rescues(runner.state()));
+    let judged = run(&mut runner, "judge worker-1 job-1.0.0.map-1.1 healthy");
+    assert!(!judged.contains("revoked"), "{judged}");
+    assert!(may_need_rescues(runner.state()));
+    let rescues = run(&mut runner, "rescues worker-1=9c worker-2=9c");
+    let expected = "worker-2 abandons job-1.0.0.reduce-0.1";
+    assert!(rescues.contains(expected), "{rescues}");
+}
+
+#[test]
+fn backup_moves_a_fourth_time_only_to_a_worker_that_has_reported_on_its_task() {
+    for (end, moves) in [("program", true), ("", false)] {
+        let workers = "register alpha; register beta; register gamma; submit job reducers=1";
+        let mut runner = started(&[workers, PLANNED, "assign worker-3 job-1.0.0.map-0"]);
+        let word = if moves { "failed" } else { "killed" };
+        run(
+            &mut runner,
+            &format!("{word} worker-3 job-1.0.0.map-0.1 {end}"),
+        );
+        for number in 2..=4 {
+            let killed = format!("killed worker-2 job-1.0.0.map-0.{number} stalled");
+            run(
+                &mut runner,
+                &format!("assign worker-2 job-1.0.0.map-0; {killed}"),
+            );
+        }
+        run(
+            &mut runner,
+            "assign worker-1 job-1.0.0.map-0; back-up worker-2 job-1.0.0.map-0; \
+             beat worker-1 job-1.0.0.map-0.5=31000; beat worker-2 job-1.0.0.map-0.6=31000; \
+             judge-health",
+        );
+        let rescues = run(&mut runner, &format!("rescues {ALL}"));
+        assert_eq!(rescues.contains("worker-2 abandons"), moves, "{rescues}");
+    }
 }

@@ -229,6 +229,7 @@ impl ClusterService for Services {
             .propose_for_client(&caller, command)
             .await
             .map_err(|error| self.status(error))?;
+        leader.departures.ask_anew(WorkerId(request.worker));
         // If the worker drains, its blocks may need copies. If it stops draining, it can take
         // copies.
         leader.look_at_blocks();

@@ -155,10 +155,7 @@ async fn record_health(leader: &Leader) {
 }
 
 async fn rescue(leader: &Leader) {
-    let has_records = leader
-        .raft
-        .read(|state| state.health().iter().next().is_some());
-    if !has_records && leader.health.watch().still().is_empty() {
+    if !leader.raft.read(vivat_core::may_need_rescues) && leader.health.watch().still().is_empty() {
         leader.health.abandon.lock().clear();
         return;
     }

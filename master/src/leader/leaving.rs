@@ -63,6 +63,16 @@ impl DepartureTracker {
         })
     }
 
+    /// Makes a worker wait for new calls of the other holders.
+    pub(crate) fn ask_anew(&self, worker: WorkerId) {
+        self.departures.lock().ask_anew(worker);
+    }
+
+    fn in_ms(&self, time: Instant) -> u64 {
+        let since = time.saturating_duration_since(self.began);
+        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    }
+
     /// Returns true at most once per [`WATCH_INTERVAL`].
     fn take_turn(&self) -> bool {
         let mut watched_at = self.watched_at.lock();
@@ -83,10 +93,7 @@ impl DepartureTracker {
         evidence: &Evidence,
         work: impl FnOnce(&mut Departures, LeaderKnowledge<'_>) -> T,
     ) -> T {
-        let in_ms = |time: Instant| {
-            let since = time.saturating_duration_since(self.began);
-            u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-        };
+        let in_ms = |time: Instant| self.in_ms(time);
         let known = LeaderKnowledge {
             observed: &evidence.observed,
             now_ms: in_ms(Instant::now()),
@@ -137,8 +144,7 @@ impl Leader {
         datasets: &[u64],
     ) -> Result<Holdings, LeaderError> {
         let worker = request.worker;
-        self.hear(worker)?;
-        self.note_held_datasets(worker.worker, datasets);
+        self.note_request(worker, datasets)?;
         if let Some(deadline_ms) = deadline_ms {
             self.drain_within(worker, deadline_ms).await?;
         }
@@ -188,8 +194,7 @@ impl Leader {
         deadline_ms: u64,
         datasets: &[u64],
     ) -> Result<Holdings, LeaderError> {
-        self.hear(worker)?;
-        self.note_held_datasets(worker.worker, datasets);
+        self.note_request(worker, datasets)?;
         self.drain_within(worker, deadline_ms).await?;
         self.holdings(worker.worker).await
     }
@@ -208,6 +213,15 @@ impl Leader {
         }
     }
 
+    fn note_request(&self, worker: WorkerEpoch, datasets: &[u64]) -> Result<(), LeaderError> {
+        self.hear(worker)?;
+        self.note_held_datasets(worker.worker, datasets);
+        let now_ms = self.departures.in_ms(Instant::now());
+        let mut departures = self.departures.departures.lock();
+        departures.note_request(worker.worker, now_ms);
+        Ok(())
+    }
+
     async fn holdings(&self, worker: WorkerId) -> Result<Holdings, LeaderError> {
         let evidence = self.evidence();
         // A deposed leader might let the worker go although it has got new work since.
@@ -216,11 +230,6 @@ impl Leader {
     }
 
     async fn drain_within(&self, worker: WorkerEpoch, deadline_ms: u64) -> Result<(), LeaderError> {
-        // It may have been draining for days, and another holder may have died a moment ago.
-        let is_news = self.sessions().note_stopping(worker);
-        if is_news {
-            self.departures.departures.lock().ask_anew(worker.worker);
-        }
         let by_ms = self.raft.age_ms(self.term).saturating_add(deadline_ms);
         let is_soon = |known: &Worker| {
             let known_ms = known.drained_by_age_ms;

@@ -87,6 +87,11 @@ pub struct Operator {
 }
 
 impl Operator {
+    /// Returns true if no request about this worker is open.
+    pub fn is_answered(&self, worker: WorkerId) -> bool {
+        self.calls.iter().all(|(_, asked, _)| *asked != worker)
+    }
+
     pub fn is_settled(&self) -> bool {
         self.calls.is_empty()
     }

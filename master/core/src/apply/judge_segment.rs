@@ -10,14 +10,16 @@
 
 use std::collections::BTreeSet;
 
+use vivat_shared::features::Feature;
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::timeline::KillReason;
 
 use super::Context;
 use super::effects::{Lost, charge_loss, lose_map, revoke};
 use crate::command::{Event, Rejection, Reply};
+use crate::level::Level;
 use crate::limits::HEALTHY_PROBES_MAX;
-use crate::state::{Active, AttemptLoss, Job, Occasion, State, Suspicion};
+use crate::state::{Active, AttemptLoss, Job, Occasion, State, Suspicion, Worker, runs_once};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -116,6 +118,9 @@ fn move_reader(
         return;
     };
     round.preferred.insert(partition, holder);
+    if must_be_asked(context.state, task, reader.worker.worker) {
+        return;
+    }
     let attempt = AttemptId { task, number };
     let idle = revoke(context, attempt, reader.worker, KillReason::Unreachable);
     let lost = Lost {
@@ -126,4 +131,15 @@ fn move_reader(
     if !charge_loss(context, lost) && idle {
         context.events.push(Event::TaskIdle { task });
     }
+}
+
+/// Returns true if a reduce may have got its segment meanwhile, and have begun a command that must
+/// not be repeated. The leader then asks its worker to give it up.
+fn must_be_asked(state: &State, task: TaskId, worker: WorkerId) -> bool {
+    // Workers know that request since the release which has this feature.
+    let knows_request = |worker: &Worker| worker.has(Feature::Absences);
+    let job = state.job(task.round.job);
+    state.level >= Level::V0_7
+        && job.is_some_and(|job| runs_once(job, task))
+        && state.worker(worker).is_some_and(knows_request)
 }

@@ -79,7 +79,7 @@ fn weight(block: BlockSummary) -> usize {
 struct End<'a> {
     worker: &'a Worker,
     lasts: Answer,
-    is_readable: bool,
+    readable: Answer,
     /// The room for copies; 0 if it may get none.
     free: u64,
     incoming: usize,
@@ -246,7 +246,7 @@ impl<'a> Ends<'a> {
             all.push(End {
                 worker,
                 lasts: reliance.copy_lasts(worker.id),
-                is_readable: readable.is_ok(),
+                readable,
                 free,
                 incoming: 0,
                 outgoing: 0,
@@ -293,7 +293,7 @@ impl<'a> Ends<'a> {
         let mut may_hang = false;
         if let Some(end) = self.of_mut(from) {
             end.outgoing += weight(block);
-            may_hang = !end.is_readable;
+            may_hang = end.readable.is_err();
         }
         if let Some(end) = self.of_mut(to) {
             // A copy that hangs must not keep the others from its target.
@@ -318,11 +318,19 @@ impl<'a> Ends<'a> {
 
     /// Returns the holders that may send another block. One whose data cannot be read is tried only
     /// if there is no other, and for one block at a time: such a copy may hang until its deadline.
+    /// A holder that is only silent comes before one whose disk is known to fail.
     fn sources(&self, holders: &[WorkerId], bounds: CopyBounds) -> impl Iterator<Item = &End<'a>> {
         let ends = || holders.iter().filter_map(|id| self.for_worker(*id));
-        let has_readable = ends().any(|end| end.is_readable);
+        let doubt = |end: &End<'_>| {
+            (
+                end.readable.is_err(),
+                end.readable == Err(Objection::BadDisk),
+            )
+        };
+        let least = ends().map(doubt).min();
         ends()
-            .filter(move |end| end.is_readable || !has_readable && end.outgoing == 0)
+            .filter(move |end| Some(doubt(end)) == least)
+            .filter(|end| end.readable.is_ok() || end.outgoing == 0)
             .filter(move |end| end.outgoing < bounds.weight_from_one_max)
     }
 

@@ -146,9 +146,12 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
         .flat_map(|active| active.opinions.doubted())
         .collect();
     if !doubted.is_empty() {
+        // A doubted worker is better than one that may never begin the task.
+        let stalling = stalling(capacities.liveness);
         narrow(&mut permitting, |at| {
             let worker = capacities.worker(at);
             !doubted.contains(&worker.id)
+                && !stalling.contains(&worker.id)
                 && !asks_for_no_tasks(capacities.state, capacities.liveness, worker)
         });
     }

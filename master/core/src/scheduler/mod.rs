@@ -52,7 +52,7 @@ pub use second_opinion::is_doubted;
 pub(crate) use second_opinion::{avoided, grant_terms};
 pub use short_jobs::{ShortJob, SpareSlot, fill_spare_slots, short_job};
 pub(crate) use stalls::holding_up;
-pub use stalls::{Rescues, rescues};
+pub use stalls::{Rescues, may_need_rescues, rescues};
 
 /// What the leader knows about the workers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

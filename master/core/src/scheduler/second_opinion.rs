@@ -1,11 +1,14 @@
 //! Chooses who gives a second opinion, and tells a worker whether somebody would.
 
+use std::collections::BTreeSet;
+
 use vivat_shared::details::GrantTerms;
 use vivat_shared::ids::{TaskId, TaskKind, WorkerId};
 use vivat_shared::job::StepKind;
 use vivat_shared::task_settings::outage_wait_ms;
 
 use super::LivenessView;
+use super::stalls::stalling;
 use crate::level::Level;
 use crate::limits::OPINION_WAIT_MS;
 use crate::state::{Active, Claim, Job, Objection, Occasion, State, Worker, others_to_ask};
@@ -101,8 +104,8 @@ pub(crate) fn grant_terms(
 /// How little a worker's opinion is worth. The fields are in the order of their weight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Drawbacks {
-    /// The worker takes no work at this hour.
-    is_resting: bool,
+    /// The worker takes no work at this hour, or its attempts stall and the wait is over.
+    is_away: bool,
     /// The worker was asked already. If all were, the one that has seen most does the task.
     own_opinion: Option<Shortfall>,
     is_not_planner: bool,
@@ -129,6 +132,10 @@ pub(super) struct Question<'a> {
     active: &'a Active,
     task: TaskId,
     last_reader: Option<WorkerId>,
+    /// The task has waited for long enough.
+    pub(super) is_overdue: bool,
+    /// The workers that it no longer waits for, because their attempts stall.
+    given_up: BTreeSet<WorkerId>,
 }
 
 impl<'a> Question<'a> {
@@ -141,7 +148,8 @@ impl<'a> Question<'a> {
     ) -> Option<Self> {
         let active = job.active()?;
         let asked_age_ms = active.opinions.about(task).last()?.age_ms;
-        if task.kind.is_control() && state.age_ms() > asked_age_ms + OPINION_WAIT_MS {
+        let is_overdue = state.age_ms() > asked_age_ms + OPINION_WAIT_MS;
+        if task.kind.is_control() && is_overdue {
             return None;
         }
         Some(Self {
@@ -150,6 +158,12 @@ impl<'a> Question<'a> {
             active,
             task,
             last_reader: liveness.readers.get(&job.spec),
+            is_overdue,
+            given_up: if is_overdue {
+                stalling(liveness)
+            } else {
+                BTreeSet::new()
+            },
         })
     }
 
@@ -160,7 +174,8 @@ impl<'a> Question<'a> {
             .iter()
             .filter_map(|opinion| self.state.worker(opinion.worker));
         Drawbacks {
-            is_resting: asks_for_no_tasks(self.state, self.liveness, worker),
+            is_away: asks_for_no_tasks(self.state, self.liveness, worker)
+                || self.given_up.contains(&worker.id),
             own_opinion: opinions
                 .given_by(self.task, worker.id)
                 .map(|own| Shortfall {

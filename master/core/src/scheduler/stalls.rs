@@ -17,6 +17,7 @@ use super::permission::suits;
 use super::second_opinion::{Question, avoided};
 use crate::command::Grant;
 use crate::level::Level;
+use crate::limits::HEALTHY_PROBES_MAX;
 use crate::state::running_limit::GrantBudget;
 use crate::state::{Job, Objection, Occasion, Running, State, Worker};
 
@@ -54,6 +55,9 @@ pub fn rescues(state: &State, liveness: &LivenessView) -> Rescues {
     for worker in state.reliance().unhealthy() {
         run.empty(worker);
     }
+    for (attempt, worker) in readers_to_ask_back(state) {
+        run.abandon(attempt, worker);
+    }
     let mut searches = 0;
     for (attempt, worker, stillness) in still.stalled() {
         searches += usize::from(run.rescue(attempt, worker, stillness).is_some());
@@ -62,6 +66,37 @@ pub fn rescues(state: &State, liveness: &LivenessView) -> Rescues {
         }
     }
     run.rescues
+}
+
+/// Returns true if [`rescues`] may find something although all attempts make progress.
+#[must_use]
+pub fn may_need_rescues(state: &State) -> bool {
+    state.health().iter().next().is_some() || readers_to_ask_back(state).next().is_some()
+}
+
+/// Returns the reduces that cannot reach an undamaged segment, and that `JudgeSegment` has not
+/// revoked. Only their workers know whether they have got it since, and have begun a command.
+fn readers_to_ask_back(state: &State) -> impl Iterator<Item = (AttemptId, WorkerEpoch)> {
+    let jobs = state.active.iter().filter_map(|job| state.job(*job));
+    let rounds = jobs
+        .filter(|job| job.spec.attempts_max == 1)
+        .filter_map(|job| Some(job.active()?.round()));
+    rounds.flat_map(|round| {
+        let suspicions = round.suspicions.values();
+        let readers = suspicions
+            .filter(|suspicion| !suspicion.probe_due && suspicion.healthy >= HEALTHY_PROBES_MAX)
+            .flat_map(|suspicion| &suspicion.readers);
+        readers.filter_map(move |(&index, &number)| {
+            let mut live = round.reduces.live(index).iter();
+            let worker = live.find(|live| live.number == number)?.worker;
+            let task = TaskId {
+                round: round.id,
+                kind: TaskKind::Reduce,
+                index,
+            };
+            Some((AttemptId { task, number }, worker))
+        })
+    })
 }
 
 /// Returns the workers that have a stalled attempt which waits for nothing.
@@ -160,21 +195,33 @@ impl<'a> RescueRun<'a> {
 
         // A worker on which the task has failed is better than none. One that lacks what the task
         // needs gets it only when the wait for a second opinion is over.
-        let is_asked = Question::new(self.state, self.liveness, job, task).is_some();
+        let is_asked = Question::new(self.state, self.liveness, job, task)
+            .is_some_and(|question| !question.is_overdue);
         let failed_on = avoided(active, task);
         let can_help = |other: &&Worker| {
             (!is_asked || active.opinions.given_by(task, other.id).is_none())
                 && !self.stalling.contains(&other.id)
                 && self.has_room(other, task)
         };
+        let has_moves = table.moves(task.index) < MOVES_MAX;
+        let has_missed = |other: &Worker| active.opinions.given_by(task, other.id).is_some();
+        let has_stalled = |other: &Worker| table.moved_from(task.index).any(|it| it == other.id);
+        // A worker that has reported on the task shows that it does not stall everywhere.
+        let may_try =
+            |other: &Worker| has_moves || (failed_on.contains(&other.id) && !has_stalled(other));
         let others = self.others(job, task, worker.worker).filter(can_help);
         let other = others.min_by_key(|other| {
             let load = other.held() * 100 / other.info.slots.max(1);
-            let has_missed = active.opinions.given_by(task, other.id).is_some();
-            (has_missed, failed_on.contains(&other.id), load)
+            let has_failed = failed_on.contains(&other.id);
+            (
+                !may_try(other),
+                has_stalled(other),
+                has_missed(other),
+                has_failed,
+                load,
+            )
         });
-        let may_move =
-            other.is_some() && !stillness.is_past_recall && table.moves(task.index) < MOVES_MAX;
+        let may_move = other.is_some_and(may_try) && !stillness.is_past_recall;
 
         if let Some(beside) = table.beside(task.index, attempt.number) {
             // If both have stalled, the younger one makes room for a third. So does one that cannot
@@ -191,7 +238,8 @@ impl<'a> RescueRun<'a> {
                 self.abandon(first, beside.worker);
             }
         } else if !may_back_up {
-            if may_move {
+            // The scheduler would choose the next worker, and might take any.
+            if may_move && has_moves {
                 self.abandon(attempt, worker);
             }
         } else if table.lone_holder(task.index).is_some() {

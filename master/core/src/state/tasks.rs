@@ -296,9 +296,14 @@ impl TaskTable {
 
     /// Returns how often a task was sent to another worker although it had not failed.
     pub(crate) fn moves(&self, index: u32) -> usize {
+        self.moved_from(index).count()
+    }
+
+    /// Returns the workers that it has left in that way.
+    pub(crate) fn moved_from(&self, index: u32) -> impl Iterator<Item = WorkerId> + '_ {
         let lost = self.lost_attempts.get(&index).into_iter().flatten();
         lost.filter(|attempt| attempt.loss == AttemptLoss::Moved)
-            .count()
+            .map(|attempt| attempt.worker)
     }
 
     fn has(&self, index: u32, flag: u8) -> bool {

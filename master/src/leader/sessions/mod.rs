@@ -66,8 +66,6 @@ struct Session {
     spare: Option<SpareSlot>,
     /// True once the worker has pulled. By then it has reported what its disk still holds.
     pulled: bool,
-    /// True once the worker has said that it is about to stop.
-    stopping: bool,
     /// True from a delivery of attempts until the worker's next pull.
     expected: bool,
 }
@@ -91,7 +89,6 @@ impl Session {
             waiter: None,
             spare: None,
             pulled: false,
-            stopping: false,
             expected: false,
         }
     }
@@ -248,12 +245,6 @@ impl Sessions {
             session.expected = true;
             self.valid_until = self.valid_until.map(|until| until.min(lease_end));
         }
-    }
-
-    /// Notes that a worker is about to stop. Returns true the first time.
-    pub(super) fn note_stopping(&mut self, worker: WorkerEpoch) -> bool {
-        self.session_mut(worker)
-            .is_some_and(|session| !std::mem::replace(&mut session.stopping, true))
     }
 
     /// Stores which attempts a worker says that it holds.

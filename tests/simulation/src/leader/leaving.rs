@@ -27,6 +27,7 @@ pub(super) fn leave(
     mut request: LeaveRequest,
     deadline_ms: Option<u64>,
 ) {
+    note_request(world, at, request.worker);
     if let Some(deadline_ms) = deadline_ms {
         drain_within(world, at, request.worker, deadline_ms);
     }
@@ -49,6 +50,7 @@ pub(super) fn drain_self(
     worker: WorkerEpoch,
     deadline_ms: u64,
 ) {
+    note_request(world, at, worker);
     drain_within(world, at, worker, deadline_ms);
     let body = if may_go(world, at, worker) {
         Response::MayGo
@@ -70,6 +72,17 @@ pub(super) fn remove(world: &mut World, at: MasterAt, worker: WorkerId) {
         };
         world.submit(at, Purpose::Unawaited, vec![remove]);
     }
+}
+
+/// Begins the question about a worker again, because the operator drains or resumes it.
+pub(super) fn ask_anew(world: &mut World, at: MasterAt, worker: WorkerId) {
+    with_departures(world, at, |departures, _, _| departures.ask_anew(worker));
+}
+
+fn note_request(world: &mut World, at: MasterAt, worker: WorkerEpoch) {
+    with_departures(world, at, |departures, _, known| {
+        departures.note_request(worker.worker, known.now_ms);
+    });
 }
 
 fn holdings(world: &mut World, at: MasterAt, worker: WorkerId) -> Option<Holdings> {
@@ -107,7 +120,10 @@ pub(super) fn stop_drained(world: &mut World, at: MasterAt) {
             .state
             .worker(id)
             .map(|known| known.current());
+        // `node drain --wait` begins to wait when its request is answered.
+        let is_answered = world.operator.is_answered(id);
         if let (Some(worker), Some(machine)) = (worker, world.machine_of(id))
+            && is_answered
             && may_go(world, at, worker)
         {
             world.operator.awaited.remove(&id);

@@ -86,8 +86,11 @@ impl World {
             | Request::Submit { .. }
             | Request::Cancel { .. }
             | Request::Retry { .. }
-            | Request::Announce { .. }
-            | Request::Drain { .. } => self.ask_log(at, call, body),
+            | Request::Announce { .. } => self.ask_log(at, call, body),
+            Request::Drain { worker, .. } => {
+                leaving::ask_anew(self, at, worker);
+                self.ask_log(at, call, body);
+            }
         }
     }
 

@@ -38,6 +38,10 @@ impl Oracle {
 
     /// Checks the answer to a cancel: all answers for a job must agree (S11).
     pub fn cancel_answered(&mut self, job: JobId, won: bool) {
+        // The answer to a repeated cancel may arrive after the retry.
+        if self.account(job).retries > 0 {
+            return;
+        }
         let former = self.account(job).cancel_won.replace(won);
         self.ensure(former.is_none_or(|former| former == won), "S11", || {
             format!("cancelling {job} won: {won}, and before: {former:?}")
