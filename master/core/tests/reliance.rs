@@ -415,29 +415,34 @@ fn reduce_that_must_not_be_repeated_is_asked_to_move_and_not_revoked() {
 }
 
 #[test]
-fn backup_moves_a_fourth_time_only_to_a_worker_that_has_reported_on_its_task() {
-    for (end, moves) in [("program", true), ("", false)] {
-        let workers = "register alpha; register beta; register gamma; submit job reducers=1";
-        let mut runner = started(&[workers, PLANNED, "assign worker-3 job-1.0.0.map-0"]);
-        let word = if moves { "failed" } else { "killed" };
-        run(
-            &mut runner,
-            &format!("{word} worker-3 job-1.0.0.map-0.1 {end}"),
-        );
-        for number in 2..=4 {
-            let killed = format!("killed worker-2 job-1.0.0.map-0.{number} stalled");
-            run(
-                &mut runner,
-                &format!("assign worker-2 job-1.0.0.map-0; {killed}"),
-            );
-        }
-        run(
-            &mut runner,
-            "assign worker-1 job-1.0.0.map-0; back-up worker-2 job-1.0.0.map-0; \
-             beat worker-1 job-1.0.0.map-0.5=31000; beat worker-2 job-1.0.0.map-0.6=31000; \
-             judge-health",
-        );
-        let rescues = run(&mut runner, &format!("rescues {ALL}"));
-        assert_eq!(rescues.contains("worker-2 abandons"), moves, "{rescues}");
+fn task_waits_longer_for_its_fourth_move_and_then_goes_where_it_was_least_often() {
+    let workers = "register alpha; register beta; register gamma";
+    let mut runner = started(&[workers, "submit job speculation=off reducers=1", PLANNED]);
+    let map = "job-1.0.0.map-0";
+    for (number, worker) in [(1, "worker-2"), (2, "worker-2"), (3, "worker-3")] {
+        let killed = format!("killed {worker} {map}.{number} stalled");
+        run(&mut runner, &format!("assign {worker} {map}; {killed}"));
     }
+    run(&mut runner, &format!("assign worker-1 {map}"));
+    for (still_ms, moves) in [(31_000, false), (61_000, true)] {
+        let beat = format!("beat worker-1 {map}.4={still_ms}; judge-health");
+        let rescues = run(&mut runner, &format!("{beat}; rescues {ALL}"));
+        assert_eq!(rescues.contains("worker-1 abandons"), moves, "{rescues}");
+    }
+    let killed = format!("killed worker-1 {map}.4 stalled");
+    let grants = run(
+        &mut runner,
+        &format!("{killed}; schedule worker-2=9 worker-3=1"),
+    );
+    assert!(grants.contains("map-0 to worker-3"), "{grants}");
+}
+
+#[test]
+fn failed_copy_is_not_repeated_because_other_ends_have_failed_more_often_before() {
+    let runner = started(&[DATASET, "drain worker-2 on"]);
+    let mut view = disks(runner.state());
+    for source in [1, 1, 1, 2] {
+        view.failures.note(WorkerId(source), WorkerId(3), 0);
+    }
+    assert_eq!(ends(&copies(runner.state(), &view)), [(1, 3)]);
 }

@@ -268,10 +268,20 @@ pub fn check_repeats(world: &mut World, transfer: Transfer, needless_failures: u
 
 /// Checks that no reduce waits for a disk that is known to be broken, if the maps can run
 /// elsewhere. The job's time would grow with those maps.
-pub fn check_locations(world: &mut World, at: MasterAt, job: JobId, locations: &[SegmentLocation]) {
+pub fn check_locations(
+    world: &mut World,
+    at: MasterAt,
+    reader: WorkerId,
+    job: JobId,
+    locations: &[SegmentLocation],
+) {
     let state = &world.masters[at].state;
     let broken = locations.iter().find(|location| {
-        !location.size.is_empty() && is_known_unreadable(world, state, location.holder.worker)
+        let holder = location.holder.worker;
+        // A worker that is cut off can read its own disk.
+        let is_own =
+            holder == reader && machine(world, holder).is_some_and(|own| !own.faults.disk_hangs());
+        !location.size.is_empty() && !is_own && is_known_unreadable(world, state, holder)
     });
     if let (Some(location), Some(known)) = (broken, state.job(job))
         && sound_workers(world, state).any(|worker| worker.can_work_for(known))

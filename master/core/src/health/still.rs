@@ -48,6 +48,11 @@ impl StillAttempts {
             .is_some_and(|stillness| stillness.waits_for.is_none())
     }
 
+    /// Returns how long an attempt may be still before it has stalled.
+    pub(crate) fn stalled_after_ms(&self) -> u64 {
+        self.stalled_after_ms
+    }
+
     /// Returns true if an attempt has been still for so long that it has stalled.
     pub(crate) fn is_stalled(&self, attempt: AttemptId) -> bool {
         self.get(attempt)

@@ -17,12 +17,16 @@ pub struct FailedTransfers {
     pairs: BTreeMap<(WorkerId, WorkerId), Failures>,
     sources: BTreeMap<WorkerId, u64>,
     targets: BTreeMap<WorkerId, u64>,
+    /// How many failures were noted.
+    noted: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Failures {
     count: u64,
     last_age_ms: u64,
+    /// The position of the last one among all failures, from 1.
+    last_position: u64,
 }
 
 impl FailedTransfers {
@@ -31,6 +35,8 @@ impl FailedTransfers {
         let failures = self.pairs.entry((from, to)).or_default();
         failures.count += 1;
         failures.last_age_ms = age_ms;
+        self.noted += 1;
+        failures.last_position = self.noted;
         *self.sources.entry(from).or_default() += 1;
         *self.targets.entry(to).or_default() += 1;
     }
@@ -47,13 +53,13 @@ impl FailedTransfers {
         }
     }
 
-    /// Returns a key by which the most promising pair comes first: its failures, then those of its
-    /// ends.
+    /// Returns a key by which the most promising pair comes first: the one that has not failed for
+    /// longest, and then the one whose ends have failed least.
     pub(super) fn rank(&self, from: WorkerId, to: WorkerId) -> (u64, u64) {
         let pair = self
             .pairs
             .get(&(from, to))
-            .map_or(0, |failures| failures.count);
+            .map_or(0, |failures| failures.last_position);
         let ends = [self.sources.get(&from), self.targets.get(&to)];
         (pair, ends.into_iter().flatten().sum())
     }

@@ -118,6 +118,13 @@ impl Candidates {
         narrow(&mut fits, |at| {
             !stalling.contains(&capacities.worker(at).id)
         });
+        // If it has been everywhere, it takes the workers in turn.
+        let tries = |at: &usize| {
+            let worker = capacities.worker(*at).id;
+            want.avoided.iter().filter(|it| **it == worker).count()
+        };
+        let fewest = fits.iter().map(tries).min();
+        fits.retain(|at| Some(tries(at)) == fewest);
         let is_preferred = |at: &usize| Some(capacities.worker(*at).id) == want.preferred;
         let preferred = fits.iter().copied().find(is_preferred);
         preferred.or_else(|| by_policy(capacities, want, &fits))

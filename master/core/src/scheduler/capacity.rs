@@ -120,8 +120,9 @@ impl<'a> Capacities<'a> {
                     .running
                     .iter()
                     .any(|attempt| attempt.task.kind == TaskKind::Plan);
-            let extra = reliance.would_run(worker, Occasion::Extra);
-            let is_on_trial = extra == Err(Objection::OnTrial);
+            // A worker asks for tasks before a heartbeat tells that its hours have begun.
+            let logged = state.reliance().would_run(worker, Occasion::Extra);
+            let is_on_trial = logged == Err(Objection::OnTrial);
             let tasks_max = if is_on_trial {
                 trial_tasks_left(state, reliance, worker)
             } else {
@@ -130,8 +131,7 @@ impl<'a> Capacities<'a> {
             workers.push(WorkerCapacity {
                 worker,
                 want: seen.want.min(tasks_max),
-                is_last_resort: extra.is_err()
-                    && reliance.would_run(worker, Occasion::Later).is_err(),
+                is_last_resort: reliance.would_run(worker, Occasion::Later).is_err(),
                 is_on_trial,
                 control_free: seen.control_free && !is_planning && tasks_max > 0,
                 held: worker.held(),

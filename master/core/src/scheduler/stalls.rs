@@ -21,8 +21,9 @@ use crate::limits::HEALTHY_PROBES_MAX;
 use crate::state::running_limit::GrantBudget;
 use crate::state::{Job, Objection, Occasion, Running, State, Worker};
 
-/// A task that was moved this often is no longer abandoned for a stall. It may be slow everywhere.
-const MOVES_MAX: usize = 3;
+/// After this many moves, a task must stand still twice as long for each further one. It may be
+/// slow everywhere.
+const QUICK_MOVES: usize = 3;
 
 /// Stalled attempts that one run looks at. Each costs a search among all workers.
 const STALLS_MAX: usize = 256;
@@ -118,6 +119,14 @@ fn is_queued_behind_stall(
     !liveness.attempts.contains_key(&attempt) && stalling.contains(&worker.worker)
 }
 
+/// Returns true if a stalled attempt may be given up, when its task was moved so often.
+fn is_due_to_move(liveness: &LivenessView, moves: usize, stillness: Stillness) -> bool {
+    let doublings = u32::try_from((moves + 1).saturating_sub(QUICK_MOVES)).unwrap_or(u32::MAX);
+    let stalled_after_ms = liveness.still.stalled_after_ms();
+    let wait_ms = stalled_after_ms.saturating_mul(2_u64.saturating_pow(doublings));
+    !stillness.is_past_recall && stillness.still_ms >= wait_ms
+}
+
 /// Returns the workers on which a task stands still that another worker could take over. All its
 /// attempts have stalled, so none has done that yet.
 pub(crate) fn holding_up(state: &State, liveness: &LivenessView) -> BTreeSet<WorkerId> {
@@ -136,8 +145,7 @@ pub(crate) fn holding_up(state: &State, liveness: &LivenessView) -> BTreeSet<Wor
                 || is_queued_behind_stall(liveness, &stalling, attempt, live.worker)
         };
         stillness.waits_for.is_none()
-            && !stillness.is_past_recall
-            && table.moves(task.index) < MOVES_MAX
+            && is_due_to_move(liveness, table.moves(task.index), *stillness)
             && table.live(task.index).iter().all(stands_still)
     };
     let stalled = still.stalled().filter(holds_up);
@@ -203,25 +211,17 @@ impl<'a> RescueRun<'a> {
                 && !self.stalling.contains(&other.id)
                 && self.has_room(other, task)
         };
-        let has_moves = table.moves(task.index) < MOVES_MAX;
-        let has_missed = |other: &Worker| active.opinions.given_by(task, other.id).is_some();
-        let has_stalled = |other: &Worker| table.moved_from(task.index).any(|it| it == other.id);
-        // A worker that has reported on the task shows that it does not stall everywhere.
-        let may_try =
-            |other: &Worker| has_moves || (failed_on.contains(&other.id) && !has_stalled(other));
         let others = self.others(job, task, worker.worker).filter(can_help);
         let other = others.min_by_key(|other| {
+            let has_missed = active.opinions.given_by(task, other.id).is_some();
+            // An opinion counts as a move, too.
+            let moves = table.moved_from(task.index).filter(|it| *it == other.id);
+            let stalls = moves.count().saturating_sub(usize::from(has_missed));
             let load = other.held() * 100 / other.info.slots.max(1);
-            let has_failed = failed_on.contains(&other.id);
-            (
-                !may_try(other),
-                has_stalled(other),
-                has_missed(other),
-                has_failed,
-                load,
-            )
+            (stalls, has_missed, failed_on.contains(&other.id), load)
         });
-        let may_move = other.is_some_and(may_try) && !stillness.is_past_recall;
+        let may_move =
+            other.is_some() && is_due_to_move(self.liveness, table.moves(task.index), stillness);
 
         if let Some(beside) = table.beside(task.index, attempt.number) {
             // If both have stalled, the younger one makes room for a third. So does one that cannot
@@ -238,8 +238,7 @@ impl<'a> RescueRun<'a> {
                 self.abandon(first, beside.worker);
             }
         } else if !may_back_up {
-            // The scheduler would choose the next worker, and might take any.
-            if may_move && has_moves {
+            if may_move {
                 self.abandon(attempt, worker);
             }
         } else if table.lone_holder(task.index).is_some() {

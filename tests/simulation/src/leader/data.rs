@@ -144,7 +144,20 @@ impl World {
 
     /// Records that a transfer has failed.
     pub(super) fn transfer_failed(&mut self, at: MasterAt, transfer: Transfer) {
-        let is_needless = truth::has_better_transfer(self, at, transfer);
+        // The ends that work may be busy with other blocks.
+        let is_busy = |leader: &Leader| {
+            let mut others = leader
+                .data
+                .copying
+                .values()
+                .map(|order| Transfer::from(*order));
+            others.any(|other| {
+                (other.from == transfer.from || other.to == transfer.to)
+                    && truth::transfer_ends(self, other).is_some()
+            })
+        };
+        let is_needless = truth::has_better_transfer(self, at, transfer)
+            && !self.masters[at].leader.as_ref().is_some_and(is_busy);
         let Some(leader) = self.masters[at].leader.as_mut() else {
             return;
         };

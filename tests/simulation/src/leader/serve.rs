@@ -62,7 +62,7 @@ impl World {
             Request::Locate { worker, reducer } => {
                 let body = locate(&self.masters[at].state, worker, reducer);
                 if let Response::Located { locations, .. } = &body {
-                    truth::check_locations(self, at, reducer.job(), locations);
+                    truth::check_locations(self, at, worker.worker, reducer.job(), locations);
                 }
                 self.answer(call, body);
             }
@@ -86,16 +86,16 @@ impl World {
             | Request::Submit { .. }
             | Request::Cancel { .. }
             | Request::Retry { .. }
-            | Request::Announce { .. } => self.ask_log(at, call, body),
-            Request::Drain { worker, .. } => {
-                leaving::ask_anew(self, at, worker);
-                self.ask_log(at, call, body);
-            }
+            | Request::Announce { .. }
+            | Request::Drain { .. } => self.ask_log(at, call, body),
         }
     }
 
     /// Proposes the command that a request asks for.
     fn ask_log(&mut self, at: MasterAt, call: OpenCall, body: Request) {
+        if let Request::Drain { worker, .. } = body {
+            leaving::ask_anew(self, at, worker);
+        }
         let is_job = matches!(body, Request::Submit { .. });
         let (to_what, commands) = to_propose(body);
         let purpose = Purpose::Answer { call, to_what };
