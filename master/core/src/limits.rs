@@ -194,7 +194,7 @@ pub const OPINIONS_MAX: usize = 4;
 pub const DOUBTED_TASKS_MAX: usize = 256;
 
 /// How long a plan or a commit waits for the best worker to give a second opinion, in milliseconds.
-/// That worker's control slot may be taken for good, and a typo must still fail. Other tasks wait
+/// That worker's control slot may never be free, and a typo must still fail. Other tasks wait
 /// this long for a worker whose attempts stall.
 pub const OPINION_WAIT_MS: u64 = 30_000;
 

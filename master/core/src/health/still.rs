@@ -1,6 +1,6 @@
 //! The running attempts that make no progress, as their workers have last reported them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_shared::health::{STALLED_AFTER_MS, Stillness};
 use vivat_shared::ids::{AttemptId, JobId, WorkerEpoch, WorkerId};
@@ -16,13 +16,14 @@ const STILL_AFTER_MS: u64 = 5_000;
 pub struct StillAttempts {
     stalled_after_ms: u64,
     jobs: BTreeMap<JobId, BTreeMap<AttemptId, (WorkerEpoch, Stillness)>>,
+    stalling: BTreeSet<WorkerId>,
 }
 
 impl StillAttempts {
     pub(super) fn new(workers: &BTreeMap<WorkerId, Seen>, speed: u64) -> Self {
         let mut still = Self {
             stalled_after_ms: STALLED_AFTER_MS / speed,
-            jobs: BTreeMap::new(),
+            ..Self::default()
         };
         for (&worker, seen) in workers {
             let epoch = seen.epoch;
@@ -33,7 +34,17 @@ impl StillAttempts {
                 }
             }
         }
+        still.stalling = still
+            .stalled()
+            .filter(|(_, _, stillness)| stillness.waits_for.is_none())
+            .map(|(_, worker, _)| worker.worker)
+            .collect();
         still
+    }
+
+    /// Returns true if a worker has a stalled attempt that waits for nothing.
+    pub(crate) fn has_stall(&self, worker: WorkerId) -> bool {
+        self.stalling.contains(&worker)
     }
 
     /// Returns true if no attempt is still.

@@ -16,7 +16,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::capacity::{Capacities, Rank, TaskRequest};
 use super::permission::{self, has_resources};
 use super::second_opinion::{Question, asks_for_no_tasks};
-use super::stalls::stalling;
 use crate::state::{Lane, Worker};
 
 /// The workers that may run the tasks of one kind of a job.
@@ -102,26 +101,25 @@ impl Candidates {
         }
 
         let is_avoided = |at: usize| want.avoided.contains(&capacities.worker(at).id);
-        // A task waits neither for the hours of another worker, nor behind its stalled attempts.
-        let stalling = stalling(capacities.liveness);
-        let is_spare = |at| {
-            let worker = capacities.worker(at);
-            !is_avoided(at)
-                && !asks_for_no_tasks(capacities.state, capacities.liveness, worker)
-                && !stalling.contains(&worker.id)
-        };
+        let is_spare = |at| !is_avoided(at) && would_begin(capacities, at);
         let spare = self.eligible.iter().any(|&at| is_spare(at));
         let all = self.eligible.iter().copied();
         let mut fits: Vec<usize> = all
             .filter(|&at| capacities.has_place(at, want) && !(spare && is_avoided(at)))
             .collect();
         narrow(&mut fits, |at| {
-            !stalling.contains(&capacities.worker(at).id)
+            !capacities
+                .liveness
+                .still
+                .has_stall(capacities.worker(at).id)
         });
         // If it has been everywhere, it takes the workers in turn.
         let tries = |at: &usize| {
             let worker = capacities.worker(*at).id;
-            want.avoided.iter().filter(|it| **it == worker).count()
+            want.avoided
+                .iter()
+                .filter(|&&tried| tried == worker)
+                .count()
         };
         let fewest = fits.iter().map(tries).min();
         fits.retain(|at| Some(tries(at)) == fewest);
@@ -154,12 +152,8 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
         .collect();
     if !doubted.is_empty() {
         // A doubted worker is better than one that may never begin the task.
-        let stalling = stalling(capacities.liveness);
         narrow(&mut permitting, |at| {
-            let worker = capacities.worker(at);
-            !doubted.contains(&worker.id)
-                && !stalling.contains(&worker.id)
-                && !asks_for_no_tasks(capacities.state, capacities.liveness, worker)
+            !doubted.contains(&capacities.worker(at).id) && would_begin(capacities, at)
         });
     }
     if !permitting.is_empty() {
@@ -174,6 +168,12 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     } else {
         replanning
     }
+}
+
+/// Returns false if a task would wait for a worker's hours, or behind its stalled attempts.
+fn would_begin(capacities: &Capacities<'_>, at: usize) -> bool {
+    let (liveness, worker) = (capacities.liveness, capacities.worker(at));
+    !asks_for_no_tasks(capacities.state, liveness, worker) && !liveness.still.has_stall(worker.id)
 }
 
 /// Keeps the workers that are good, unless none is.

@@ -1,14 +1,11 @@
 //! Chooses who gives a second opinion, and tells a worker whether somebody would.
 
-use std::collections::BTreeSet;
-
 use vivat_shared::details::GrantTerms;
 use vivat_shared::ids::{TaskId, TaskKind, WorkerId};
 use vivat_shared::job::StepKind;
 use vivat_shared::task_settings::outage_wait_ms;
 
 use super::LivenessView;
-use super::stalls::stalling;
 use crate::level::Level;
 use crate::limits::OPINION_WAIT_MS;
 use crate::state::{Active, Claim, Job, Objection, Occasion, State, Worker, others_to_ask};
@@ -125,6 +122,12 @@ struct Shortfall {
     subjects: usize,
 }
 
+/// Returns whether a task has waited long enough for a second opinion; `None` if it waits for none.
+pub(super) fn is_overdue(state: &State, active: &Active, task: TaskId) -> Option<bool> {
+    let asked_age_ms = active.opinions.about(task).last()?.age_ms;
+    Some(state.age_ms() > asked_age_ms + OPINION_WAIT_MS)
+}
+
 /// A task that waits for a second opinion.
 pub(super) struct Question<'a> {
     state: &'a State,
@@ -133,9 +136,7 @@ pub(super) struct Question<'a> {
     task: TaskId,
     last_reader: Option<WorkerId>,
     /// The task has waited for long enough.
-    pub(super) is_overdue: bool,
-    /// The workers that it no longer waits for, because their attempts stall.
-    given_up: BTreeSet<WorkerId>,
+    is_overdue: bool,
 }
 
 impl<'a> Question<'a> {
@@ -147,8 +148,7 @@ impl<'a> Question<'a> {
         task: TaskId,
     ) -> Option<Self> {
         let active = job.active()?;
-        let asked_age_ms = active.opinions.about(task).last()?.age_ms;
-        let is_overdue = state.age_ms() > asked_age_ms + OPINION_WAIT_MS;
+        let is_overdue = is_overdue(state, active, task)?;
         if task.kind.is_control() && is_overdue {
             return None;
         }
@@ -159,11 +159,6 @@ impl<'a> Question<'a> {
             task,
             last_reader: liveness.readers.get(&job.spec),
             is_overdue,
-            given_up: if is_overdue {
-                stalling(liveness)
-            } else {
-                BTreeSet::new()
-            },
         })
     }
 
@@ -175,7 +170,7 @@ impl<'a> Question<'a> {
             .filter_map(|opinion| self.state.worker(opinion.worker));
         Drawbacks {
             is_away: asks_for_no_tasks(self.state, self.liveness, worker)
-                || self.given_up.contains(&worker.id),
+                || (self.is_overdue && self.liveness.still.has_stall(worker.id)),
             own_opinion: opinions
                 .given_by(self.task, worker.id)
                 .map(|own| Shortfall {

@@ -14,7 +14,7 @@ use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 
 use super::LivenessView;
 use super::permission::suits;
-use super::second_opinion::{Question, avoided};
+use super::second_opinion::{avoided, is_overdue};
 use crate::command::Grant;
 use crate::level::Level;
 use crate::limits::HEALTHY_PROBES_MAX;
@@ -48,7 +48,6 @@ pub fn rescues(state: &State, liveness: &LivenessView) -> Rescues {
     let mut run = RescueRun {
         state,
         liveness,
-        stalling: stalling(liveness),
         budget: GrantBudget::new(state),
         rescues: Rescues::default(),
     };
@@ -100,23 +99,13 @@ fn readers_to_ask_back(state: &State) -> impl Iterator<Item = (AttemptId, Worker
     })
 }
 
-/// Returns the workers that have a stalled attempt which waits for nothing.
-pub(super) fn stalling(liveness: &LivenessView) -> BTreeSet<WorkerId> {
-    let stalled = liveness.still.stalled();
-    stalled
-        .filter(|(_, _, stillness)| stillness.waits_for.is_none())
-        .map(|(_, worker, _)| worker.worker)
-        .collect()
-}
-
 /// Returns true if an attempt has not begun, and may wait for the slot of a stalled one.
 fn is_queued_behind_stall(
     liveness: &LivenessView,
-    stalling: &BTreeSet<WorkerId>,
     attempt: AttemptId,
     worker: WorkerEpoch,
 ) -> bool {
-    !liveness.attempts.contains_key(&attempt) && stalling.contains(&worker.worker)
+    !liveness.attempts.contains_key(&attempt) && liveness.still.has_stall(worker.worker)
 }
 
 /// Returns true if a stalled attempt may be given up, when its task was moved so often.
@@ -131,7 +120,6 @@ fn is_due_to_move(liveness: &LivenessView, moves: usize, stillness: Stillness) -
 /// attempts have stalled, so none has done that yet.
 pub(crate) fn holding_up(state: &State, liveness: &LivenessView) -> BTreeSet<WorkerId> {
     let still = &liveness.still;
-    let stalling = stalling(liveness);
     let holds_up = |(attempt, worker, stillness): &(AttemptId, WorkerEpoch, Stillness)| {
         let task = attempt.task;
         let active = state.check_live(*attempt, *worker).ok();
@@ -141,8 +129,7 @@ pub(crate) fn holding_up(state: &State, liveness: &LivenessView) -> BTreeSet<Wor
         let stands_still = |live: &Running| {
             let number = live.number;
             let attempt = AttemptId { task, number };
-            still.is_stalled(attempt)
-                || is_queued_behind_stall(liveness, &stalling, attempt, live.worker)
+            still.is_stalled(attempt) || is_queued_behind_stall(liveness, attempt, live.worker)
         };
         stillness.waits_for.is_none()
             && is_due_to_move(liveness, table.moves(task.index), *stillness)
@@ -155,8 +142,6 @@ pub(crate) fn holding_up(state: &State, liveness: &LivenessView) -> BTreeSet<Wor
 struct RescueRun<'a> {
     state: &'a State,
     liveness: &'a LivenessView,
-    /// The workers that have a stalled attempt which waits for nothing.
-    stalling: BTreeSet<WorkerId>,
     budget: GrantBudget<'a>,
     rescues: Rescues,
 }
@@ -203,19 +188,20 @@ impl<'a> RescueRun<'a> {
 
         // A worker on which the task has failed is better than none. One that lacks what the task
         // needs gets it only when the wait for a second opinion is over.
-        let is_asked = Question::new(self.state, self.liveness, job, task)
-            .is_some_and(|question| !question.is_overdue);
+        let is_asked = is_overdue(self.state, active, task) == Some(false);
         let failed_on = avoided(active, task);
         let can_help = |other: &&Worker| {
             (!is_asked || active.opinions.given_by(task, other.id).is_none())
-                && !self.stalling.contains(&other.id)
+                && !self.liveness.still.has_stall(other.id)
                 && self.has_room(other, task)
         };
         let others = self.others(job, task, worker.worker).filter(can_help);
         let other = others.min_by_key(|other| {
             let has_missed = active.opinions.given_by(task, other.id).is_some();
             // An opinion counts as a move, too.
-            let moves = table.moved_from(task.index).filter(|it| *it == other.id);
+            let moves = table
+                .moved_from(task.index)
+                .filter(|from| *from == other.id);
             let stalls = moves.count().saturating_sub(usize::from(has_missed));
             let load = other.held() * 100 / other.info.slots.max(1);
             (stalls, has_missed, failed_on.contains(&other.id), load)
@@ -232,8 +218,7 @@ impl<'a> RescueRun<'a> {
             };
             if may_move && first < attempt && self.liveness.still.is_stalled(first) {
                 self.abandon(attempt, worker);
-            } else if other.is_some()
-                && is_queued_behind_stall(self.liveness, &self.stalling, first, beside.worker)
+            } else if other.is_some() && is_queued_behind_stall(self.liveness, first, beside.worker)
             {
                 self.abandon(first, beside.worker);
             }
