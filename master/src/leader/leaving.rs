@@ -3,6 +3,7 @@
 //! `vivat_core::drain` answers. This module gives it what only the leader knows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -23,14 +24,25 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// The removal of a worker waits at least this long for calls of the other holders.
 const REMOVAL_WAIT_MIN: Duration = Duration::from_secs(3);
 const REMOVAL_LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// A [`Hearing`] is used for a millisecond for each so many workers. Thousands may ask at once.
+const WORKERS_PER_HEARING_MS: usize = 100;
 
 /// The leader's soft state about the workers that want to go.
 #[derive(Debug)]
 pub(crate) struct DepartureTracker {
     began: Instant,
     watched_at: Mutex<Option<Instant>>,
+    hearing: Mutex<Option<Arc<Hearing>>>,
     /// Take this lock after that of the state, never before.
     departures: Mutex<Departures>,
+}
+
+/// The result of a look at all sessions. An old one only makes a worker wait longer.
+#[derive(Debug)]
+struct Hearing {
+    valid_until: Instant,
+    silent: BTreeSet<WorkerId>,
+    heard_at: BTreeMap<WorkerId, Instant>,
 }
 
 /// What the leader knows at one moment. It is collected first, because the sessions may not be
@@ -38,7 +50,7 @@ pub(crate) struct DepartureTracker {
 #[derive(Debug)]
 pub(crate) struct Evidence {
     observed: Observed,
-    heard_at: BTreeMap<WorkerId, Instant>,
+    hearing: Arc<Hearing>,
     uploads: BTreeMap<WorkerId, u64>,
 }
 
@@ -47,6 +59,7 @@ impl DepartureTracker {
         Self {
             began: Instant::now(),
             watched_at: Mutex::default(),
+            hearing: Mutex::default(),
             departures: Mutex::default(),
         }
     }
@@ -97,7 +110,7 @@ impl DepartureTracker {
         let known = LeaderKnowledge {
             observed: &evidence.observed,
             now_ms: in_ms(Instant::now()),
-            heard_ms: &|worker| evidence.heard_at.get(&worker).copied().map(in_ms),
+            heard_ms: &|worker| evidence.hearing.heard_at.get(&worker).copied().map(in_ms),
             uploads: &|worker| evidence.uploads.get(&worker).copied().unwrap_or(0),
         };
         work(&mut self.departures.lock(), known)
@@ -107,12 +120,30 @@ impl DepartureTracker {
 impl Leader {
     /// Collects what the questions about departures need.
     pub(crate) fn evidence(&self) -> Evidence {
-        let heard_at = self.sessions().heard_at();
+        let hearing = self.hearing();
+        let silent = hearing.silent.clone();
         Evidence {
-            observed: self.observed(),
-            heard_at,
+            observed: self.observed_limits().with(Objection::Silent, silent),
+            hearing,
             uploads: self.uploads_by_worker(),
         }
+    }
+
+    fn hearing(&self) -> Arc<Hearing> {
+        let now = Instant::now();
+        let last = self.departures.hearing.lock().clone();
+        if let Some(last) = last.filter(|last| now < last.valid_until) {
+            return last;
+        }
+        let heard_at = self.sessions().heard_at();
+        let life = Duration::from_millis((heard_at.len() / WORKERS_PER_HEARING_MS) as u64);
+        let hearing = Arc::new(Hearing {
+            valid_until: now + life,
+            silent: self.silent_workers(),
+            heard_at,
+        });
+        *self.departures.hearing.lock() = Some(Arc::clone(&hearing));
+        hearing
     }
 
     /// Keeps the questions about draining workers up to date.
