@@ -33,6 +33,15 @@ fn start(masters: usize, workers: usize, within: &str) -> Cluster {
     cluster
 }
 
+/// Returns a worker's row of `node list`.
+fn listed(cluster: &mut Cluster, worker: usize) -> serde_json::Value {
+    let pid = cluster.worker(worker).id();
+    let nodes = parse(&cluster.vivat(&["node", "list", "-o", "json"]));
+    let mut nodes = nodes.as_array().expect("a list").iter();
+    let node = nodes.find(|node| node["pid"] == pid);
+    node.expect("it is listed").clone()
+}
+
 /// Submits a job whose last two reduces wait until the file `gate` exists.
 fn submit_long_reduces(cluster: &Cluster) -> String {
     let script = format!(
@@ -111,10 +120,7 @@ fn worker_does_not_count_on_a_holder_that_has_just_died() {
 #[test]
 fn worker_that_was_drained_earlier_does_not_count_on_it_either() {
     let mut cluster = start(1, 2, "20s");
-    let pid = cluster.worker(1).id();
-    let nodes = parse(&cluster.vivat(&["node", "list", "-o", "json"]));
-    let mut nodes = nodes.as_array().expect("a list").iter();
-    let node = nodes.find(|node| node["pid"] == pid).expect("it is listed");
+    let node = listed(&mut cluster, 1);
     let drained = node["worker_id"].as_str().expect("ids are text");
     cluster.run(&["node", "drain", drained, "--wait", "--deadline", "1s"]);
 
@@ -169,10 +175,7 @@ fn drain_with_a_deadline_ends_while_the_job_still_needs_the_segments() {
     let mut cluster = Cluster::start(Shape::ONE_MASTER);
     let job = many_reduces("out");
     let (id, held) = begin_reduces(&cluster, &job, 17);
-    let pid = cluster.worker(0).id();
-    let nodes = parse(&cluster.vivat(&["node", "list", "-o", "json"]));
-    let mut nodes = nodes.as_array().expect("a list").iter();
-    let node = nodes.find(|node| node["pid"] == pid).expect("it is listed");
+    let node = listed(&mut cluster, 0);
     assert!(node["segments_needed"].as_u64() > Some(0), "{node}");
     let worker = node["worker_id"].as_str().expect("ids are text");
 
@@ -258,7 +261,7 @@ fn idle_worker_with_the_last_copy_works_on_and_leaves_once_only_logs_are_left() 
     cluster.run(&["data", "rm", "a", "--yes"]);
     await_leaving(&mut cluster, idle);
     assert!(!orders.struck().is_empty(), "no answer was lost");
-    assert_eq!(count_listed(&cluster), 0);
+    assert_eq!(count_listed(&mut cluster), 0);
     let logs = cluster.run(&["job", "logs", "job-1"]);
     let logs = String::from_utf8_lossy(&logs);
     assert!(logs.contains("none kept: a worker left"), "{logs}");
@@ -277,10 +280,7 @@ fn idle_worker_with_the_last_copy_works_on_and_leaves_once_only_logs_are_left() 
 fn worker_past_its_time_waits_for_a_new_one_although_the_leader_dies() {
     let mut cluster = start_leaving(3, "--leave-when-idle=24h");
     let late = replace_first(&mut cluster, "--leave-after=4s");
-    let pid = cluster.worker(late).id();
-    let nodes = parse(&cluster.vivat(&["node", "list", "-o", "json"]));
-    let mut nodes = nodes.as_array().expect("a list").iter();
-    let node = nodes.find(|node| node["pid"] == pid).expect("it is listed");
+    let node = listed(&mut cluster, late);
     let worker = node["worker_id"].as_str().expect("ids are text");
     let said = describe(&cluster.vivat(&["node", "resume", worker]));
     let rule = "due to leave (when idle for 1d00h, or 4.0s after its start)";
@@ -291,7 +291,7 @@ fn worker_past_its_time_waits_for_a_new_one_although_the_leader_dies() {
     cluster.await_other_leader(kill);
     await_leaving(&mut cluster, 0);
     await_leaving(&mut cluster, late);
-    assert_eq!(count_listed(&cluster), 1);
+    assert_eq!(count_listed(&mut cluster), 1);
     assert_eq!(cluster.run(&["data", "cat", "a"]), b"one\n");
     cluster.assert_serves_another_job();
 }

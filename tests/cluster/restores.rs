@@ -4,7 +4,7 @@ use std::fs;
 
 use vivat_testkit::moto::{Moto, create_bucket};
 
-use crate::harness::{Cluster, Extras, Shape, command, describe};
+use crate::harness::{Cluster, Extras, Shape, command, describe, output_of};
 
 const BACKUP: &str = "state.vivat";
 
@@ -133,7 +133,7 @@ fn job_of_a_backup_leaves_the_objects_that_it_has_published() {
         let mut vivat = command(cluster.dir());
         vivat.envs(variables.clone()).args(line.split(' '));
         vivat.env("VIVAT_CLUSTER", cluster.addresses());
-        let output = vivat.output().expect("the binary starts");
+        let output = output_of(&mut vivat);
         assert!(output.status.success(), "{}", describe(&output));
         String::from_utf8(output.stdout).expect("it is text")
     };

@@ -91,11 +91,9 @@ impl Output {
 
     /// Returns true if an earlier attempt has published the job's result.
     pub fn is_committed(&self) -> Result<bool, FailureCause> {
-        Ok(self
-            .contents()
-            .map_err(|cause| self.gate.add_doubt(cause))?
-            .result
-            .is_some_and(|result| result.is_of(self.owner)))
+        let result = self.store.result(&self.layout);
+        let result = result.map_err(|error| self.gate.add_doubt(self.cause(&error)))?;
+        Ok(result.is_some_and(|result| result.is_of(self.owner)))
     }
 
     /// Ends the commit if this job has won already, or can no longer win.

@@ -305,6 +305,11 @@ pub(super) trait Store: Staging {
     /// Returns what is there, as far as it matters to a result with this layout.
     fn list(&self, layout: &Layout) -> io::Result<Contents>;
 
+    /// Returns the manifest of the result that is there.
+    fn result(&self, layout: &Layout) -> io::Result<Option<Manifest>> {
+        Ok(self.list(layout)?.result)
+    }
+
     /// Makes the place for the job's parts.
     fn begin(&self) -> io::Result<()>;
 

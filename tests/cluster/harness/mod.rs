@@ -40,7 +40,7 @@ use vivat_client::{ClientOptions, LeaderClient};
 use vivat_testkit::failpoints::{Orders, VARIABLE};
 use vivat_testkit::files::copy;
 
-pub use commands::{binary, command, command_of, describe, parse, vivat};
+pub use commands::{binary, command, command_of, describe, output_of, parse, vivat};
 pub use costs::Account;
 pub use held_tasks::HeldTasks;
 pub use identities::{CONFIG_HOME, Identities};

@@ -72,18 +72,17 @@ impl<'a> StagedPart<'a> {
             }
         } else {
             let output = required_output(attempt)?;
-            let is_committed = || {
-                let answer = output.is_committed();
-                answer.map_err(|cause| attempt.unless_stopped(cause))
-            };
-            // Otherwise each try would do all its work, and run its commands, only to fail.
+            let may_repeat_a_name = may_repeat_a_name(attempt.grant);
+            // In an outage, each try would otherwise run all its commands, only to fail.
             let terms = attempt.grant.details.get::<GrantTerms>();
-            if terms.is_some_and(|terms| terms.is_store_away) {
-                is_committed()?;
-            }
+            let must_ask = may_repeat_a_name || terms.is_some_and(|terms| terms.is_store_away);
+            let is_committed = must_ask
+                && output
+                    .is_committed()
+                    .map_err(|cause| attempt.unless_stopped(cause))?;
             let file: Option<Box<dyn StagedFile>> = if names_results(attempt.step) {
                 None
-            } else if may_repeat_a_name(attempt.grant) && is_committed()? {
+            } else if may_repeat_a_name && is_committed {
                 Some(Box::new(io::sink()))
             } else {
                 Some(output.create_part(part_id(attempt.grant))?)

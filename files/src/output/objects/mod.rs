@@ -287,6 +287,11 @@ impl Store for Objects {
         self.wait(self.contents(layout))
     }
 
+    /// Each task may ask, so this lists nothing.
+    fn result(&self, _: &Layout) -> io::Result<Option<Manifest>> {
+        Ok(self.wait(self.manifest())?.map(|(manifest, _)| manifest))
+    }
+
     fn begin(&self) -> io::Result<()> {
         self.wait(self.conditions(PENDING)).map(drop)
     }
