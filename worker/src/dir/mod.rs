@@ -239,11 +239,16 @@ impl WorkerDir {
     /// one. Job numbers are unique only within a cluster, so a directory serves one cluster. Only
     /// the worker's owner can decide to delete files that the other cluster may still need.
     pub(crate) fn adopt_cluster(&self, cluster: ClusterId) -> Result<(), DirError> {
-        if self.adopted.get() != Some(&cluster) {
+        if !self.has_adopted(cluster) {
             self.record_cluster(cluster)?;
             self.adopted.get_or_init(|| cluster);
         }
         Ok(())
+    }
+
+    /// Returns true if this process has recorded the cluster. Never waits for the disk.
+    pub(crate) fn has_adopted(&self, cluster: ClusterId) -> bool {
+        self.adopted.get() == Some(&cluster)
     }
 
     fn record_cluster(&self, cluster: ClusterId) -> Result<(), DirError> {

@@ -54,6 +54,8 @@ const SEARCH_BUDGET: Duration = Duration::from_secs(30);
 /// Pause after an unexpected answer, so that a defect of the leader does not make this worker call
 /// it in a tight loop.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
+/// Time between two warnings of a worker whose disk hangs at its first registration.
+const DISK_WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// Advice that is logged when the cluster rejects this worker.
 const NEEDS_IDENTITY: &str = "an admin can let this worker in: create a token with \
     `vivat cluster token create --role worker`, remove any identity.pem from the worker's --dir, \
@@ -225,10 +227,19 @@ impl Session {
     /// Records the cluster in the directory, before any work begins: job numbers of another cluster
     /// stand for other jobs.
     async fn adopt(&self, registration: Registration) -> Result<(), DirError> {
+        // A disk that hangs may hold all threads. The heartbeats must begin, to tell of it.
+        if self.dir.has_adopted(registration.cluster) {
+            return Ok(());
+        }
         let dir = self.dir.clone();
         let adopt = move || dir.adopt_cluster(registration.cluster);
-        let adopted = self.dir.threads().run(adopt).await;
-        adopted.unwrap_or(Ok(()))
+        let mut adopting = self.dir.threads().run(adopt);
+        loop {
+            if let Ok(adopted) = tokio::time::timeout(DISK_WARNING_INTERVAL, &mut adopting).await {
+                return adopted.unwrap_or(Ok(()));
+            }
+            tracing::warn!("this worker takes no work until its disk answers");
+        }
     }
 
     /// Calls one of the leader's services. The deadline applies on this side and is also sent to
