@@ -41,7 +41,7 @@ const LONELY: u64 = 300;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Asked {
     Submit,
-    Cancel,
+    Cancel { retries: u32 },
     Retry,
     Status,
 }
@@ -157,7 +157,8 @@ impl World {
                 self.client_timer(CLOSING_MS, at, ClientTimer::Cancel);
             }
             (ClientTimer::Cancel, Some(job)) => {
-                self.ask(at, Asked::Cancel, Request::Cancel { job });
+                let retries = self.oracle.retries_of(job);
+                self.ask(at, Asked::Cancel { retries }, Request::Cancel { job });
             }
             (ClientTimer::Status, Some(job)) => {
                 self.ask(at, Asked::Status, Request::Status { job });
@@ -220,7 +221,7 @@ impl World {
         submission.target = hint.unwrap_or((submission.target + 1) % masters);
         let again = match asked {
             Asked::Submit => ClientTimer::Submit,
-            Asked::Cancel => ClientTimer::Cancel,
+            Asked::Cancel { .. } => ClientTimer::Cancel,
             Asked::Retry => ClientTimer::Retry,
             // The next request for the state is already scheduled.
             Asked::Status => return,
@@ -264,8 +265,8 @@ impl World {
             | Response::BlockOrders(_)
             | Response::Located { .. } => {
                 let asked = self.take_asked(at, call);
-                if asked == Some(Asked::Cancel) {
-                    self.cancel_answered(at, &body);
+                if let Some(Asked::Cancel { retries }) = asked {
+                    self.cancel_answered(at, retries, &body);
                 }
                 if asked == Some(Asked::Retry) {
                     self.retry_answered(at, &body);
@@ -327,7 +328,7 @@ impl World {
         }
     }
 
-    fn cancel_answered(&mut self, at: SubmissionAt, body: &Response) {
+    fn cancel_answered(&mut self, at: SubmissionAt, retries: u32, body: &Response) {
         let submission = &mut self.submissions[at];
         submission.cancel_answered = true;
         let Some(job) = submission.job else {
@@ -355,7 +356,7 @@ impl World {
             | Response::Unknown
             | Response::Job { .. } => false,
         };
-        self.oracle.cancel_answered(job, won);
+        self.oracle.cancel_answered(job, retries, won);
     }
 
     /// Drains a worker, or ends its draining.

@@ -27,6 +27,9 @@ use crate::world::World;
 const NEEDLESS_FAILURES_MAX: u32 = 3;
 /// After the faults, a job may have neither an attempt nor a reason for this long.
 const SILENT_WAIT_MAX_MS: u64 = 20_000;
+/// The log takes a grant that a mark has overtaken for the choice of a last resort. The job then
+/// counts on that worker, until the leader has taken the attempt back.
+const OVERTAKEN_GRANT_MS: u64 = 3_000;
 
 /// The copy of a block, or the handover of the segments of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,6 +67,9 @@ impl From<&Handover> for Transfer {
 
 /// Since when each job has had neither an attempt nor a reason, and how many it had started then.
 pub type Waits = BTreeMap<JobId, (u64, u64)>;
+
+/// When the scheduler has last chosen a worker for a job while that worker was not marked.
+pub type Choices = BTreeMap<(JobId, WorkerId), u64>;
 
 fn report(world: &mut World, id: &'static str, detail: String) {
     world.oracle.report(Violation::new(id, detail));
@@ -281,7 +287,12 @@ pub fn check_locations(
         // A worker that is cut off can read its own disk.
         let is_own =
             holder == reader && machine(world, holder).is_some_and(|own| !own.faults.disk_hangs());
-        !location.size.is_empty() && !is_own && is_known_unreadable(world, state, holder)
+        let chosen_ms = world.choices.get(&(job, holder));
+        let is_overtaken = chosen_ms.is_some_and(|ms| world.env.now_ms < ms + OVERTAKEN_GRANT_MS);
+        !location.size.is_empty()
+            && !is_own
+            && !is_overtaken
+            && is_known_unreadable(world, state, holder)
     });
     if let (Some(location), Some(known)) = (broken, state.job(job))
         && sound_workers(world, state).any(|worker| worker.can_work_for(known))
@@ -304,6 +315,12 @@ pub fn check_mark(world: &mut World, worker: WorkerId) {
 /// and one on trial gets one at a time.
 pub fn check_grants(world: &mut World, at: MasterAt, liveness: &LivenessView, grants: &[Grant]) {
     let state = &world.masters[at].state;
+    for grant in grants {
+        let (job, worker) = (grant.task.round.job, grant.worker.worker);
+        if !is_marked(state, worker) {
+            world.choices.insert((job, worker), world.env.now_ms);
+        }
+    }
     let is_too_much = |grant: &&Grant| {
         let worker = grant.worker.worker;
         let Some(job) = state.job(grant.task.round.job) else {
@@ -358,9 +375,13 @@ pub fn check_reason(world: &mut World, at: MasterAt, id: JobId, liveness: &Liven
     let is_silent = !world.faulty
         && job.active().is_some_and(|active| active.running == 0)
         && view::wait_reason(state, id, liveness).is_none();
+    if !is_silent {
+        world.waits.remove(&id);
+        return;
+    }
     let started = job.counts.started;
     let wait = world.waits.entry(id).or_insert((now_ms, started));
-    if !is_silent || wait.1 != started {
+    if wait.1 != started {
         *wait = (now_ms, started);
     } else if now_ms - wait.0 > SILENT_WAIT_MAX_MS {
         let why = view::explain(state, id, liveness).join("; ");

@@ -36,10 +36,11 @@ impl Oracle {
         });
     }
 
-    /// Checks the answer to a cancel: all answers for a job must agree (S11).
-    pub fn cancel_answered(&mut self, job: JobId, won: bool) {
-        // The answer to a repeated cancel may arrive after the retry.
-        if self.account(job).retries > 0 {
+    /// Checks the answer to a cancel: all answers for a job must agree (S11). `retries` is their
+    /// number when the cancel was sent.
+    pub fn cancel_answered(&mut self, job: JobId, retries: u32, won: bool) {
+        // Nobody knows whether such a cancel came before the retry.
+        if self.retries_of(job) != retries {
             return;
         }
         let former = self.account(job).cancel_won.replace(won);

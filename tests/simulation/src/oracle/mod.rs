@@ -196,6 +196,7 @@ impl Oracle {
         self.check_reports(&append.proposal.commands, &applied);
         let violations = invariants::check_step(&before, &self.reference)
             .into_iter()
+            .filter(|violation| !ends::is_about_forgotten_end(violation, &applied.events))
             .chain(invariants::check(&self.reference));
         for violation in violations.collect::<Vec<_>>() {
             self.report(Violation::new(violation.id, violation.detail));

@@ -23,10 +23,14 @@ pub(super) struct Kept {
 }
 
 impl Oracle {
+    /// Returns how often a job was retried.
+    pub fn retries_of(&self, job: JobId) -> u32 {
+        self.reference.job(job).map_or(0, |job| job.retries)
+    }
+
     /// Returns the version of a job's input. That of every fourth job changes with each retry.
     pub fn input_version(&self, job: JobId) -> u64 {
-        let retries = self.reference.job(job).map_or(0, |job| job.retries);
-        u64::from(retries) * u64::from(job.0.is_multiple_of(4))
+        u64::from(self.retries_of(job)) * u64::from(job.0.is_multiple_of(4))
     }
 
     /// Lets the tasks from before a retry count again. Their input must be the same.
