@@ -261,7 +261,7 @@ fn idle_worker_with_the_last_copy_works_on_and_leaves_once_only_logs_are_left() 
     cluster.run(&["data", "rm", "a", "--yes"]);
     await_leaving(&mut cluster, idle);
     assert!(!orders.struck().is_empty(), "no answer was lost");
-    assert_eq!(count_listed(&mut cluster), 0);
+    assert_eq!(count_listed(&cluster), 0);
     let logs = cluster.run(&["job", "logs", "job-1"]);
     let logs = String::from_utf8_lossy(&logs);
     assert!(logs.contains("none kept: a worker left"), "{logs}");
@@ -291,7 +291,7 @@ fn worker_past_its_time_waits_for_a_new_one_although_the_leader_dies() {
     cluster.await_other_leader(kill);
     await_leaving(&mut cluster, 0);
     await_leaving(&mut cluster, late);
-    assert_eq!(count_listed(&mut cluster), 1);
+    assert_eq!(count_listed(&cluster), 1);
     assert_eq!(cluster.run(&["data", "cat", "a"]), b"one\n");
     cluster.assert_serves_another_job();
 }

@@ -89,6 +89,28 @@ fn jobs_of_a_backup_commit_once_and_new_ones_are_not_taken_for_their_namesakes()
 }
 
 #[test]
+fn retry_of_a_job_that_was_never_planned_does_not_take_its_namesakes_result() {
+    let mut cluster = Cluster::start(Shape {
+        workers: 0,
+        ..Shape::ONE_MASTER
+    });
+    fs::write(cluster.path("keeps-the-folder-from-looking-unmounted"), "").expect("it is ours");
+    cluster.run(&["cluster", "snapshot", "save", BACKUP]);
+    restore(&mut cluster);
+    let id = overwrite(&cluster, 1);
+    cluster.add_worker();
+    cluster.await_success(&id);
+    cluster.kill_worker(0);
+
+    restore(&mut cluster);
+    assert_eq!(overwrite(&cluster, 2), id);
+    cluster.run(&["job", "cancel", &id]);
+    cluster.run(&["job", "retry", &id]);
+    cluster.add_worker();
+    assert_fails(&cluster, &id, "an earlier job with the same number");
+}
+
+#[test]
 fn job_of_a_backup_leaves_what_an_earlier_job_has_written_after_it() {
     let mut cluster = Cluster::start(Shape {
         workers: 0,

@@ -7,7 +7,7 @@
 //! In a Delta table, the transaction id that a job writes is its time of submission, which tells.
 //! A manifest has only the number. A job that cannot tell fails, and says why.
 
-use vivat_shared::details::{Details, JobOrigin, NamesakeResult, RestoredJob};
+use vivat_shared::details::{Details, JobOrigin, RestoredJob};
 use vivat_shared::ids::JobId;
 
 use super::{Manifest, Owner};
@@ -25,8 +25,8 @@ pub struct JobPast {
     /// Set if it comes from a backup, and has not been retried since. Results of the jobs below
     /// this one are older than the backup.
     pub settled_below: Option<JobId>,
-    /// An earlier plan has found another job's result under its number.
-    pub has_namesake: bool,
+    /// No plan has succeeded before, so even a retry cannot have committed.
+    pub was_never_planned: bool,
 }
 
 impl JobPast {
@@ -37,10 +37,12 @@ impl JobPast {
             .all::<RestoredJob>()
             .find(|restored| restored.retries == retries);
         Self {
+            was_never_planned: origin
+                .as_ref()
+                .is_some_and(|origin| origin.was_never_planned),
             submitted_at_ms: origin.and_then(|origin| origin.submitted_at_ms.try_into().ok()),
             is_retry: retries > 0,
             settled_below: restored.map(|restored| JobId(restored.settled_below)),
-            has_namesake: details.get::<NamesakeResult>().is_some(),
         }
     }
 
@@ -84,7 +86,7 @@ impl JobPast {
     pub fn doubt_about(self, result: &Manifest, owner: Owner) -> Option<&'static str> {
         if result.is_of(owner) {
             let is_namesake =
-                self.has_namesake || (self.submitted_at_ms.is_some() && !self.may_have_run());
+                self.was_never_planned || (self.submitted_at_ms.is_some() && !self.may_have_run());
             return is_namesake.then_some(
                 "it has the result of an earlier job with the same number, because a backup was \
                  restored twice or by an older release; submit this job again",
@@ -109,7 +111,7 @@ mod tests {
             submitted_at_ms: Some(OWN_MS),
             is_retry,
             settled_below: is_restored.then_some(JobId(1)),
-            has_namesake: false,
+            was_never_planned: false,
         }
     }
 

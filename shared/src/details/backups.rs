@@ -13,6 +13,10 @@ pub struct JobOrigin {
     /// In milliseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub submitted_at_ms: u64,
+    /// No plan of the job has succeeded, in any of its retries, and it comes from no backup. So a
+    /// result under its id is another job's.
+    #[prost(bool, tag = "2")]
+    pub was_never_planned: bool,
 }
 
 impl Detail for JobOrigin {
@@ -40,14 +44,4 @@ impl Detail for RestoredJob {
         // The last restores stay.
         format!("{:08x}", !self.retries)
     }
-}
-
-/// A plan has found the result of another job with the same id. A retry must not take that for the
-/// job's own.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct NamesakeResult {}
-
-impl Detail for NamesakeResult {
-    const KIND: &'static str = "results-of-namesakes";
-    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
 }

@@ -28,7 +28,7 @@ pub(crate) fn discard_output(services: &Services, grant: &Grant) {
 
 /// Deletes an attempt's part. Blocks of a dataset go after the next report of all blocks.
 fn discard_part(services: &Services, grant: &Grant) {
-    // It goes with the commit, or when the job has ended.
+    // The name may be a published part's. If not, the commit or the job's end deletes the part.
     if may_repeat_a_name(grant) {
         return;
     }

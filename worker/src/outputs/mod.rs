@@ -13,6 +13,7 @@ pub(crate) mod place;
 use vivat_files::output::{Gate, JobPast, Owner, Part};
 use vivat_shared::details::RestoredJob;
 use vivat_shared::ids::TaskKind;
+use vivat_shared::job::OutputLocation;
 
 use crate::held::Grant;
 
@@ -28,10 +29,11 @@ fn job_past(grant: &Grant) -> JobPast {
     JobPast::from_grant(&grant.details, grant.retries)
 }
 
-/// Returns true if the name of an attempt's part may be that of a published one. A job of a backup
-/// gives the numbers of its forgotten attempts again, and objects are published where they are.
+/// Returns true if an attempt's part may have the name of a published one. After a restore, a job
+/// uses the numbers of its forgotten attempts again. An object keeps its name when it is published.
 fn may_repeat_a_name(grant: &Grant) -> bool {
-    grant.details.all::<RestoredJob>().next().is_some()
+    matches!(grant.spec.output, OutputLocation::Objects { .. })
+        && grant.details.all::<RestoredJob>().next().is_some()
 }
 
 /// Returns what stops an attempt before a step that would do harm if it came late.

@@ -4,7 +4,7 @@ use vivat_files::output::objects::Objects;
 use vivat_files::output::{Durability, Layout, Output, Prepared};
 use vivat_ground::Threads;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{NamesakeResult, NotedResult};
+use vivat_shared::details::NotedResult;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::table_output::TableOutput;
 
@@ -96,9 +96,6 @@ fn check_past(attempt: &Attempt<'_>, prepared: &Prepared) -> Result<(), FailureC
         && let Some(result) = &prepared.contents.result
         && let Some(reason) = job_past(grant).doubt_about(result, output_owner(grant))
     {
-        if result.is_of(output_owner(grant)) {
-            grant.tell(&NamesakeResult {});
-        }
         let place = attempt.spec.output.display(attempt.id.job());
         return Err(FailureCause::output_conflict(&place, reason));
     }
