@@ -407,10 +407,9 @@ fn count_segments(state: &State, all: &mut BTreeMap<WorkerId, Holdings>) {
 /// number of machines is capped, no such worker may come before it has gone.
 fn add_downloads(state: &State, all: &mut BTreeMap<WorkerId, Holdings>) {
     for job in state.active.iter().filter_map(|job| state.job(*job)) {
-        let could_read = |other| state.reliance().would_run_for(other, job, Occasion::Now);
-        let stays = |worker: &Worker| {
-            worker.is_registered() && (!worker.has_own_drain() || state.workers().any(could_read))
-        };
+        let has_reader = || state.reliance().has_runner(job, Occasion::Now);
+        let stays =
+            |worker: &Worker| worker.is_registered() && (!worker.has_own_drain() || has_reader());
         for holder in job.reported.lasting.all::<DownloadHolder>() {
             let worker = WorkerId(holder.worker);
             if holder.retries == job.retries

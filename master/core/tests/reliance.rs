@@ -412,6 +412,28 @@ fn reduce_that_must_not_be_repeated_is_asked_to_move_and_not_revoked() {
     let rescues = run(&mut runner, "rescues worker-1=9c worker-2=9c");
     let expected = "worker-2 abandons job-1.0.0.reduce-0.1";
     assert!(rescues.contains(expected), "{rescues}");
+
+    run(&mut runner, "handed-back worker-2 job-1.0.0.reduce-0.1");
+    let grants = run(&mut runner, "schedule worker-1=0 worker-2=9c");
+    assert!(!grants.contains("reduce-0"), "{grants}");
+    let grants = run(&mut runner, "schedule worker-1=9c worker-2=9c");
+    assert!(grants.contains("reduce-0"), "{grants}");
+}
+
+#[test]
+fn stall_does_not_give_tasks_to_a_worker_that_was_overruled() {
+    let mut runner = started(&[
+        "register alpha; register beta; submit job reducers=1",
+        PLANNED,
+        "assign worker-2 job-1.0.0.map-0; failed worker-2 job-1.0.0.map-0.1 not-found",
+        "assign worker-1 job-1.0.0.map-0; mapped worker-1 job-1.0.0.map-0.2 10",
+        "assign worker-1 job-1.0.0.map-1; beat worker-1 job-1.0.0.map-1.1=31000; judge-health",
+        "now 40000; drain worker-1 off",
+    ]);
+    let grants = run(&mut runner, "schedule worker-1=0 worker-2=9c");
+    assert!(!grants.contains("reduce-0"), "{grants}");
+    let grants = run(&mut runner, "schedule worker-1=9c worker-2=9c");
+    assert!(grants.contains("reduce-0"), "{grants}");
 }
 
 #[test]

@@ -37,7 +37,8 @@ pub(crate) struct DepartureTracker {
     departures: Mutex<Departures>,
 }
 
-/// The result of a look at all sessions. An old one only makes a worker wait longer.
+/// The result of a look at all sessions. An old one is safe, because a copy counts only after
+/// a later call of its holder.
 #[derive(Debug)]
 struct Hearing {
     valid_until: Instant,
@@ -278,6 +279,8 @@ impl Leader {
             deadline_ms: Some(deadline_ms),
         };
         self.propose_one(drain).await?;
+        // A worker that was already asking to leave has now been told to stop.
+        self.departures.ask_anew(worker.worker);
         tracing::info!(worker_id = %worker.worker, deadline_ms, "worker leaves");
         self.look_at_blocks();
         Ok(())

@@ -25,6 +25,7 @@ use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
 use super::finish_close::{CloseResult, check_blocks, finish_close};
 use super::finish_notice::finish_notice;
 use super::finish_plan::{Seal, finish_plan, finish_stages};
+use super::judge_segment::is_asked_to_move;
 use super::second_opinion::doubt_absences;
 use super::skipped_records::note_skipped;
 use super::store_outage::{OutageResponse, note_outage};
@@ -403,6 +404,7 @@ fn give_up(
 /// a failure or as a loss. Otherwise a drain or an idle worker could fail jobs. But each grant uses
 /// up an attempt number. A task with no numbers left can never be granted again, so its job fails.
 fn take_back(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch) {
+    let is_moved = is_asked_to_move(context.state, attempt, worker.worker);
     let idle = give_up(context, attempt, worker, None);
     let AttemptId { task, number } = attempt;
     if let Some(job) = context.state.job_mut(attempt.job()) {
@@ -412,6 +414,15 @@ fn take_back(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch)
         job.counts.started -= 1;
         let reruns = &mut job.counts.reruns_of_completed;
         *reruns = reruns.saturating_sub(u64::from(rerun));
+    }
+    // Otherwise the same worker could get the task again, without a bound.
+    let moved = Lost {
+        attempt,
+        worker,
+        loss: Some(AttemptLoss::Moved),
+    };
+    if is_moved && charge_loss(context, moved) {
+        return;
     }
     if number == u16::MAX {
         let failure = JobFailure {

@@ -133,6 +133,18 @@ fn move_reader(
     }
 }
 
+/// Returns true if an attempt is a reduce whose worker the leader asks to give it up.
+pub(super) fn is_asked_to_move(state: &State, attempt: AttemptId, worker: WorkerId) -> bool {
+    let AttemptId { task, number } = attempt;
+    let is_reader = |suspicion: &Suspicion| {
+        suspicion.moves_readers() && suspicion.readers.get(&task.index) == Some(&number)
+    };
+    let active = state.job(attempt.job()).and_then(Job::active);
+    task.kind == TaskKind::Reduce
+        && must_be_asked(state, task, worker)
+        && active.is_some_and(|active| active.round().suspicions.values().any(is_reader))
+}
+
 /// Returns true if a reduce may have got its segment meanwhile, and have begun a command that must
 /// not be repeated. The leader then asks its worker to give it up.
 fn must_be_asked(state: &State, task: TaskId, worker: WorkerId) -> bool {

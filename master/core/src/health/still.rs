@@ -17,6 +17,7 @@ pub struct StillAttempts {
     stalled_after_ms: u64,
     jobs: BTreeMap<JobId, BTreeMap<AttemptId, (WorkerEpoch, Stillness)>>,
     stalling: BTreeSet<WorkerId>,
+    blocked: BTreeSet<WorkerId>,
 }
 
 impl StillAttempts {
@@ -39,7 +40,19 @@ impl StillAttempts {
             .filter(|(_, _, stillness)| stillness.waits_for.is_none())
             .map(|(_, worker, _)| worker.worker)
             .collect();
+        let makes_progress =
+            |(_, stillness): &(AttemptId, Stillness)| stillness.still_ms < STILL_AFTER_MS / speed;
+        let is_blocked = |worker: &WorkerId| {
+            let seen = workers.get(worker);
+            seen.is_some_and(|seen| !seen.checks.attempts.iter().any(makes_progress))
+        };
+        still.blocked = still.stalling.iter().copied().filter(is_blocked).collect();
         still
+    }
+
+    /// Returns true if a worker has a stalled attempt, and all its other attempts are still.
+    pub(crate) fn is_blocked(&self, worker: WorkerId) -> bool {
+        self.blocked.contains(&worker)
     }
 
     /// Returns true if a worker has a stalled attempt that waits for nothing.

@@ -15,8 +15,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::capacity::{Capacities, Rank, TaskRequest};
 use super::permission::{self, has_resources};
-use super::second_opinion::{Question, asks_for_no_tasks};
-use crate::state::{Lane, Worker};
+use super::second_opinion::{Question, asks_for_no_tasks, has_overdue_opinion};
+use crate::state::{Active, Lane, Worker};
 
 /// The workers that may run the tasks of one kind of a job.
 pub(super) struct Candidates {
@@ -101,18 +101,20 @@ impl Candidates {
         }
 
         let is_avoided = |at: usize| want.avoided.contains(&capacities.worker(at).id);
-        let is_spare = |at| !is_avoided(at) && would_begin(capacities, at);
+        let (state, liveness) = (capacities.state, capacities.liveness);
+        let has_stall = |at| liveness.still.has_stall(capacities.worker(at).id);
+        // A task waits neither for the hours of another worker, nor behind its stalled attempts.
+        let is_spare = |at| {
+            !is_avoided(at)
+                && !has_stall(at)
+                && !asks_for_no_tasks(state, liveness, capacities.worker(at))
+        };
         let spare = self.eligible.iter().any(|&at| is_spare(at));
         let all = self.eligible.iter().copied();
         let mut fits: Vec<usize> = all
             .filter(|&at| capacities.has_place(at, want) && !(spare && is_avoided(at)))
             .collect();
-        narrow(&mut fits, |at| {
-            !capacities
-                .liveness
-                .still
-                .has_stall(capacities.worker(at).id)
-        });
+        narrow(&mut fits, |at| !has_stall(at));
         // If it has been everywhere, it takes the workers in turn.
         let tries = |at: &usize| {
             let worker = capacities.worker(*at).id;
@@ -144,17 +146,8 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     let seeing = (0..capacities.len()).filter(|&at| sees(capacities.worker(at)));
     let (mut permitting, refusing): (Vec<usize>, Vec<usize>) = seeing.partition(|&at| permits(at));
     narrow(&mut permitting, |at| !capacities.is_last_resort(at));
-    let doubted: BTreeSet<WorkerId> = want
-        .job
-        .active()
-        .into_iter()
-        .flat_map(|active| active.opinions.doubted())
-        .collect();
-    if !doubted.is_empty() {
-        // A doubted worker is better than one that may never begin the task.
-        narrow(&mut permitting, |at| {
-            !doubted.contains(&capacities.worker(at).id) && would_begin(capacities, at)
-        });
+    if let Some(active) = want.job.active() {
+        avoid_doubted(capacities, active, &mut permitting);
     }
     if !permitting.is_empty() {
         return permitting;
@@ -170,10 +163,29 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     }
 }
 
-/// Returns false if a task would wait for a worker's hours, or behind its stalled attempts.
-fn would_begin(capacities: &Capacities<'_>, at: usize) -> bool {
-    let (liveness, worker) = (capacities.liveness, capacities.worker(at));
-    !asks_for_no_tasks(capacities.state, liveness, worker) && !liveness.still.has_stall(worker.id)
+/// Leaves out the workers that have missed something which a job needs, if another one would run it.
+fn avoid_doubted(capacities: &Capacities<'_>, active: &Active, workers: &mut Vec<usize>) {
+    let doubted: BTreeSet<WorkerId> = active.opinions.doubted().collect();
+    if doubted.is_empty() {
+        return;
+    }
+    let (state, liveness) = (capacities.state, capacities.liveness);
+    let is_awake = |at| !asks_for_no_tasks(state, liveness, capacities.worker(at));
+    // An overruled worker would fail the job, so a stall elsewhere does not bring it back.
+    narrow(workers, |at| {
+        is_awake(at)
+            && !active
+                .opinions
+                .overruled
+                .contains(&capacities.worker(at).id)
+    });
+    // One that is only doubted is better than a worker that may never begin the task.
+    let is_overdue = has_overdue_opinion(state, active);
+    narrow(workers, |at| {
+        let worker = capacities.worker(at).id;
+        let is_given_up = is_overdue && liveness.still.is_blocked(worker);
+        is_awake(at) && !doubted.contains(&worker) && !is_given_up
+    });
 }
 
 /// Keeps the workers that are good, unless none is.

@@ -101,7 +101,7 @@ pub(crate) fn grant_terms(
 /// How little a worker's opinion is worth. The fields are in the order of their weight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Drawbacks {
-    /// The worker takes no work at this hour, or its attempts stall and the wait is over.
+    /// The worker takes no work at this hour, or all its attempts stall and the wait is over.
     is_away: bool,
     /// The worker was asked already. If all were, the one that has seen most does the task.
     own_opinion: Option<Shortfall>,
@@ -122,10 +122,21 @@ struct Shortfall {
     subjects: usize,
 }
 
-/// Returns whether a task has waited long enough for a second opinion; `None` if it waits for none.
-pub(super) fn is_overdue(state: &State, active: &Active, task: TaskId) -> Option<bool> {
-    let asked_age_ms = active.opinions.about(task).last()?.age_ms;
-    Some(state.age_ms() > asked_age_ms + OPINION_WAIT_MS)
+/// Returns true if a task has waited long enough for a second opinion.
+fn is_overdue(state: &State, active: &Active, task: TaskId) -> bool {
+    let last = active.opinions.about(task).last();
+    last.is_some_and(|opinion| state.age_ms() > opinion.age_ms + OPINION_WAIT_MS)
+}
+
+/// Returns true if a task waits for a second opinion, and may go on waiting.
+pub(super) fn awaits_opinion(state: &State, active: &Active, task: TaskId) -> bool {
+    !active.opinions.about(task).is_empty() && !is_overdue(state, active, task)
+}
+
+/// Returns true if some task of a job has waited long enough for a second opinion.
+pub(super) fn has_overdue_opinion(state: &State, active: &Active) -> bool {
+    let mut tasks = active.opinions.tasks();
+    tasks.any(|task| is_overdue(state, active, task))
 }
 
 /// A task that waits for a second opinion.
@@ -148,8 +159,8 @@ impl<'a> Question<'a> {
         task: TaskId,
     ) -> Option<Self> {
         let active = job.active()?;
-        let is_overdue = is_overdue(state, active, task)?;
-        if task.kind.is_control() && is_overdue {
+        let is_overdue = is_overdue(state, active, task);
+        if active.opinions.about(task).is_empty() || (task.kind.is_control() && is_overdue) {
             return None;
         }
         Some(Self {
@@ -170,7 +181,7 @@ impl<'a> Question<'a> {
             .filter_map(|opinion| self.state.worker(opinion.worker));
         Drawbacks {
             is_away: asks_for_no_tasks(self.state, self.liveness, worker)
-                || (self.is_overdue && self.liveness.still.has_stall(worker.id)),
+                || (self.is_overdue && self.liveness.still.is_blocked(worker.id)),
             own_opinion: opinions
                 .given_by(self.task, worker.id)
                 .map(|own| Shortfall {

@@ -14,10 +14,9 @@ use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 
 use super::LivenessView;
 use super::permission::suits;
-use super::second_opinion::{avoided, is_overdue};
+use super::second_opinion::{avoided, awaits_opinion};
 use crate::command::Grant;
 use crate::level::Level;
-use crate::limits::HEALTHY_PROBES_MAX;
 use crate::state::running_limit::GrantBudget;
 use crate::state::{Job, Objection, Occasion, Running, State, Worker};
 
@@ -84,7 +83,7 @@ fn readers_to_ask_back(state: &State) -> impl Iterator<Item = (AttemptId, Worker
     rounds.flat_map(|round| {
         let suspicions = round.suspicions.values();
         let readers = suspicions
-            .filter(|suspicion| !suspicion.probe_due && suspicion.healthy >= HEALTHY_PROBES_MAX)
+            .filter(|suspicion| suspicion.moves_readers())
             .flat_map(|suspicion| &suspicion.readers);
         readers.filter_map(move |(&index, &number)| {
             let mut live = round.reduces.live(index).iter();
@@ -188,7 +187,7 @@ impl<'a> RescueRun<'a> {
 
         // A worker on which the task has failed is better than none. One that lacks what the task
         // needs gets it only when the wait for a second opinion is over.
-        let is_asked = is_overdue(self.state, active, task) == Some(false);
+        let is_asked = awaits_opinion(self.state, active, task);
         let failed_on = avoided(active, task);
         let can_help = |other: &&Worker| {
             (!is_asked || active.opinions.given_by(task, other.id).is_none())

@@ -107,6 +107,11 @@ impl Opinions {
         self.open.get(&task).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns the tasks that have open opinions.
+    pub(crate) fn tasks(&self) -> impl Iterator<Item = TaskId> {
+        self.open.keys().copied()
+    }
+
     /// Returns the opinion of one worker about a task.
     pub(crate) fn given_by(&self, task: TaskId, worker: WorkerId) -> Option<&Opinion> {
         self.about(task)

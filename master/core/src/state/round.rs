@@ -108,6 +108,13 @@ pub struct Suspicion {
     pub probe_due: bool,
 }
 
+impl Suspicion {
+    /// Returns true if the segment is undamaged, so that its readers must move to other workers.
+    pub(crate) fn moves_readers(&self) -> bool {
+        !self.probe_due && self.healthy >= crate::limits::HEALTHY_PROBES_MAX
+    }
+}
+
 /// One round.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Round {

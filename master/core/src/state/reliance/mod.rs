@@ -264,15 +264,19 @@ impl<'a> Reliance<'a> {
         let is_chosen = job
             .active()
             .is_some_and(|active| active.unreadable_runner == Some(holder));
+        is_chosen || !self.has_runner(job, Occasion::Later)
+    }
+
+    /// Returns true if some worker would run the current step of a job, and has its resources.
+    pub(crate) fn has_runner(self, job: &Job, occasion: Occasion) -> bool {
         let needs = job
             .current_step()
             .map(Resources::from_step)
             .unwrap_or_default();
-        let can_run = |other: &Worker| {
-            self.would_run_for(other, job, Occasion::Later)
-                && Resources::from_labels(&other.info.labels).covers(&needs)
-        };
-        is_chosen || !self.state.workers().any(can_run)
+        self.state.workers().any(|worker| {
+            self.would_run_for(worker, job, occasion)
+                && Resources::from_labels(&worker.info.labels).covers(&needs)
+        })
     }
 
     fn by_id(self, worker: WorkerId, states: &[Objection]) -> Answer {
