@@ -68,9 +68,6 @@ impl From<&Handover> for Transfer {
 /// Since when each job has had neither an attempt nor a reason, and how many it had started then.
 pub type Waits = BTreeMap<JobId, (u64, u64)>;
 
-/// When the scheduler has last chosen a worker for a job while that worker was not marked.
-pub type Choices = BTreeMap<(JobId, WorkerId), u64>;
-
 fn report(world: &mut World, id: &'static str, detail: String) {
     world.oracle.report(Violation::new(id, detail));
 }
@@ -287,7 +284,7 @@ pub fn check_locations(
         // A worker that is cut off can read its own disk.
         let is_own =
             holder == reader && machine(world, holder).is_some_and(|own| !own.faults.disk_hangs());
-        let chosen_ms = world.choices.get(&(job, holder));
+        let chosen_ms = world.oracle.granted_when_marked_ms(job, holder);
         let is_overtaken = chosen_ms.is_some_and(|ms| world.env.now_ms < ms + OVERTAKEN_GRANT_MS);
         !location.size.is_empty()
             && !is_own
@@ -315,12 +312,6 @@ pub fn check_mark(world: &mut World, worker: WorkerId) {
 /// and one on trial gets one at a time.
 pub fn check_grants(world: &mut World, at: MasterAt, liveness: &LivenessView, grants: &[Grant]) {
     let state = &world.masters[at].state;
-    for grant in grants {
-        let (job, worker) = (grant.task.round.job, grant.worker.worker);
-        if !is_marked(state, worker) {
-            world.choices.insert((job, worker), world.env.now_ms);
-        }
-    }
     let is_too_much = |grant: &&Grant| {
         let worker = grant.worker.worker;
         let Some(job) = state.job(grant.task.round.job) else {

@@ -18,7 +18,7 @@ use crate::oracle::{Disks, Oracle, Violation};
 use crate::raft::Raft;
 use crate::recipe::Recipe;
 use crate::strikes::Strikes;
-use crate::truth::{self, Choices, Waits};
+use crate::truth::{self, Waits};
 use crate::upload::Upload;
 use crate::worker::{Machine, Outside};
 
@@ -76,7 +76,6 @@ pub struct World {
     /// The oracle at the time of a backup. It has the state.
     pub backup: Option<Oracle>,
     pub waits: Waits,
-    pub choices: Choices,
     /// True while faults are injected.
     pub faulty: bool,
     pub healed_at_ms: u64,
@@ -117,7 +116,6 @@ impl World {
             outside: Outside::default(),
             backup: None,
             waits: Waits::default(),
-            choices: Choices::default(),
             faulty: true,
             healed_at_ms: 0,
             openings: 0,

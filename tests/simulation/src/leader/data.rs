@@ -1,6 +1,6 @@
 //! The leader's work on datasets, modelled after `vivat_master::leader::data`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_core::State;
 use vivat_core::command::{Command, DataCommand};
@@ -42,6 +42,19 @@ pub(super) struct DatasetTracker {
     pub(super) handovers: BTreeMap<WorkerId, Handover>,
     /// How often each transfer has failed, although another would have worked.
     pub(super) needless_failures: BTreeMap<Transfer, u32>,
+    /// The copies that were last ordered while another end had all that [`BOUNDS`] allow.
+    without_choice: BTreeSet<Transfer>,
+}
+
+/// Returns true if a source or a target other than those of an order can take no further copy.
+fn has_busy_alternative(copying: &BTreeMap<BlockId, CopyOrder>, order: CopyOrder) -> bool {
+    let all = || copying.values();
+    all().any(|other| {
+        let outgoing = all().filter(|copy| copy.from == other.from).count();
+        let incoming = all().filter(|copy| copy.to == other.to).count();
+        (other.from != order.from && outgoing >= BOUNDS.weight_from_one_max)
+            || (other.to != order.to && incoming >= BOUNDS.weight_to_one_max)
+    })
 }
 
 impl World {
@@ -102,6 +115,13 @@ impl World {
         for order in &orders {
             copying.insert(order.block.id, *order);
         }
+        for &order in &orders {
+            if has_busy_alternative(copying, order) {
+                leader.data.without_choice.insert(order.into());
+            } else {
+                leader.data.without_choice.remove(&order.into());
+            }
+        }
         let epochs: Vec<_> = orders
             .iter()
             .map(|order| master.state.current_epoch(order.to))
@@ -144,20 +164,7 @@ impl World {
 
     /// Records that a transfer has failed.
     pub(super) fn transfer_failed(&mut self, at: MasterAt, transfer: Transfer) {
-        // The ends that work may be busy with other blocks.
-        let is_busy = |leader: &Leader| {
-            let mut others = leader
-                .data
-                .copying
-                .values()
-                .map(|order| Transfer::from(*order));
-            others.any(|other| {
-                (other.from == transfer.from || other.to == transfer.to)
-                    && truth::transfer_ends(self, other).is_some()
-            })
-        };
-        let is_needless = truth::has_better_transfer(self, at, transfer)
-            && !self.masters[at].leader.as_ref().is_some_and(is_busy);
+        let has_better = truth::has_better_transfer(self, at, transfer);
         let Some(leader) = self.masters[at].leader.as_mut() else {
             return;
         };
@@ -165,6 +172,7 @@ impl World {
             .data
             .failures
             .note(transfer.from, transfer.to, self.env.now_ms);
+        let is_needless = has_better && !leader.data.without_choice.contains(&transfer);
         let failures = leader.data.needless_failures.entry(transfer).or_default();
         *failures = if is_needless { *failures + 1 } else { 0 };
         let failures = *failures;

@@ -155,5 +155,6 @@ fn drain_within(world: &mut World, at: MasterAt, worker: WorkerEpoch, deadline_m
             deadline_ms: Some(deadline_ms),
         };
         world.submit(at, Purpose::Unawaited, vec![drain]);
+        ask_anew(world, at, worker.worker);
     }
 }

@@ -4,7 +4,7 @@
 use vivat_core::command::{Applied, Command, Event, Reply};
 use vivat_shared::attempt::Outcome;
 use vivat_shared::details::StoreOutage;
-use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind, WorkerEpoch};
+use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 
 use super::segments::changes_workers;
 use super::{AttemptState, Oracle};
@@ -13,6 +13,11 @@ use crate::evidence::Fact;
 use crate::truth::is_marked;
 
 impl Oracle {
+    /// Returns when a worker has last got a task of a job although it was marked.
+    pub fn granted_when_marked_ms(&self, job: JobId, worker: WorkerId) -> Option<u64> {
+        self.marked_grants.get(&(job, worker)).copied()
+    }
+
     pub(super) fn granted(
         &mut self,
         env: &mut Environment,
@@ -20,6 +25,10 @@ impl Oracle {
         worker: WorkerEpoch,
     ) {
         let task = attempt.task;
+        if is_marked(&self.reference, worker.worker) {
+            let key = (attempt.job(), worker.worker);
+            self.marked_grants.insert(key, env.now_ms);
+        }
         let known = self
             .attempt_states
             .insert(attempt, (worker, AttemptState::Live));

@@ -1,7 +1,6 @@
 //! Checks how jobs end, and what must hold at the end of a run.
 
 use vivat_core::command::{Command, Event};
-use vivat_core::invariants::Violation;
 use vivat_core::state::{Job, JobEnd, Life, Phase, Worker};
 use vivat_core::{LivenessView, State, view};
 use vivat_shared::attempt::Counters;
@@ -16,13 +15,12 @@ use crate::evidence::Fact;
 use crate::jobs::{self, READS_FEED, USES_STORE};
 use crate::truth::is_live;
 
-/// Returns true if a job has only seemed to vanish, because one entry has ended and forgotten it.
-pub(super) fn is_about_forgotten_end(violation: &Violation, events: &[Event]) -> bool {
-    let is_its_end = |event: &Event| {
-        matches!(event, Event::JobEnded { job }
-            if violation.detail == format!("{job} vanished before it ended"))
-    };
-    events.iter().any(is_its_end)
+/// Returns true if an entry has both ended and forgotten a job. The states before and after it then
+/// look as if the job had vanished (S1).
+pub(super) fn forgets_at_once(events: &[Event], after: &State) -> bool {
+    let is_forgotten =
+        |event: &Event| matches!(event, Event::JobEnded { job } if after.job(*job).is_none());
+    events.iter().any(is_forgotten)
 }
 
 impl Oracle {

@@ -111,6 +111,8 @@ pub struct Oracle {
     /// Attempts that were granted while another attempt at the task was live.
     backups: BTreeSet<AttemptId>,
     accepted: BTreeMap<TaskId, AttemptId>,
+    /// When a worker has last got a task of a job although it was marked.
+    marked_grants: BTreeMap<(JobId, WorkerId), u64>,
     /// Closed rounds, and the blocks in which their results are stored.
     close_results: BTreeMap<RoundId, Vec<BlockId>>,
     ever_accepted: BTreeSet<TaskId>,
@@ -194,9 +196,10 @@ impl Oracle {
         self.check_leaving(&before, index, &append.proposal);
         self.check_surplus(&before, &append.proposal.commands);
         self.check_reports(&append.proposal.commands, &applied);
+        let forgets_at_once = ends::forgets_at_once(&applied.events, &self.reference);
         let violations = invariants::check_step(&before, &self.reference)
             .into_iter()
-            .filter(|violation| !ends::is_about_forgotten_end(violation, &applied.events))
+            .filter(|violation| !(forgets_at_once && violation.id == "S1"))
             .chain(invariants::check(&self.reference));
         for violation in violations.collect::<Vec<_>>() {
             self.report(Violation::new(violation.id, violation.detail));

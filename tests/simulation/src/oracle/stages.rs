@@ -54,7 +54,9 @@ impl Oracle {
         self.ensure(has_its_plan && has_inputs, "S14", || {
             format!("{attempt} got {work:?}")
         });
-        if !self.live.contains_key(&attempt.task) {
+        // A worker may begin an attempt that was revoked, even after a retry of its job.
+        let state = self.attempt_states.get(&attempt);
+        if !matches!(state, Some((_, super::AttemptState::Live))) {
             return;
         }
         for (stage, dataset) in &work.written {
