@@ -58,6 +58,7 @@
 //! | 6 | 0.7.0 | downloads keep a worker; an unhealthy one takes no segments |
 //! | 6 | 0.7.0 | the deadline of a drain spares commands that must not be repeated |
 //! | 6 | 0.7.0 | so does the move of a reduce that could not reach a segment |
+//! | 6 | 0.7.0 | an overruled worker that does a task which kept moving is trusted again |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

@@ -193,6 +193,10 @@ pub const OPINIONS_MAX: usize = 4;
 /// that it has prefetched; further ones only avoid that worker.
 pub const DOUBTED_TASKS_MAX: usize = 256;
 
+/// After this many moves, a task must stand still twice as long for each further one, because it
+/// may be slow everywhere. Workers that its job has overruled may then try it, too.
+pub const QUICK_MOVES: usize = 3;
+
 /// How long a plan or a commit waits for the best worker to give a second opinion, in milliseconds.
 /// That worker's control slot may never be free, and a typo must still fail. Other tasks wait
 /// this long for a worker whose attempts stall.

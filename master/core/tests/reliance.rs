@@ -334,6 +334,17 @@ fn worker_that_holds_up_a_task_is_no_capacity_unless_the_task_cannot_move() {
 }
 
 #[test]
+fn worker_on_which_a_task_has_stalled_before_is_no_capacity_while_it_stalls_again() {
+    let mut runner = started(&[
+        "register alpha; register beta; submit job; assign worker-2 job-1.0.0.plan-0",
+        "killed worker-2 job-1.0.0.plan-0.1 stalled; assign worker-1 job-1.0.0.plan-0",
+        "beat worker-1 job-1.0.0.plan-0.2=31000; judge-health",
+    ]);
+    let demand = run(&mut runner, "demand worker-1=9c worker-2=9c");
+    assert_eq!(demand, "1 wanted, 0 live\n");
+}
+
+#[test]
 fn stalled_task_moves_to_a_worker_on_which_it_has_failed() {
     let mut runner = started(&[
         "register alpha; register beta; submit job reducers=1",
@@ -421,7 +432,7 @@ fn reduce_that_must_not_be_repeated_is_asked_to_move_and_not_revoked() {
 }
 
 #[test]
-fn stall_does_not_give_tasks_to_a_worker_that_was_overruled() {
+fn overruled_worker_gets_a_task_only_when_that_has_stalled_three_times() {
     let mut runner = started(&[
         "register alpha; register beta; submit job reducers=1",
         PLANNED,
@@ -433,6 +444,22 @@ fn stall_does_not_give_tasks_to_a_worker_that_was_overruled() {
     let grants = run(&mut runner, "schedule worker-1=0 worker-2=9c");
     assert!(!grants.contains("reduce-0"), "{grants}");
     let grants = run(&mut runner, "schedule worker-1=9c worker-2=9c");
+    assert!(grants.contains("reduce-0"), "{grants}");
+
+    for number in 1..=3 {
+        let killed = format!("killed worker-1 job-1.0.0.map-1.{number} stalled");
+        run(&mut runner, &killed);
+        let grants = run(&mut runner, "schedule worker-1=0 worker-2=9c");
+        assert_eq!(grants.contains("map-1"), number == 3, "{grants}");
+        if number < 3 {
+            run(&mut runner, "assign worker-1 job-1.0.0.map-1");
+        }
+    }
+    run(
+        &mut runner,
+        "assign worker-2 job-1.0.0.map-1; mapped worker-2 job-1.0.0.map-1.4 10",
+    );
+    let grants = run(&mut runner, "schedule worker-1=0 worker-2=9c");
     assert!(grants.contains("reduce-0"), "{grants}");
 }
 

@@ -16,12 +16,15 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::capacity::{Capacities, Rank, TaskRequest};
 use super::permission::{self, has_resources};
 use super::second_opinion::{Question, asks_for_no_tasks, has_overdue_opinion};
+use crate::limits::QUICK_MOVES;
 use crate::state::{Active, Lane, Worker};
 
 /// The workers that may run the tasks of one kind of a job.
 pub(super) struct Candidates {
     /// All of them, with or without room.
     eligible: Vec<usize>,
+    /// Those that would be eligible if the job had not overruled them.
+    overruled: Vec<usize>,
     order: Order,
 }
 
@@ -41,7 +44,10 @@ enum Order {
 
 impl Candidates {
     pub(super) fn find(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Self {
-        let eligible = eligible(capacities, want);
+        let mut eligible = eligible(capacities, want);
+        let overruled = want.job.active().map_or_else(Vec::new, |active| {
+            avoid_doubted(capacities, active, &mut eligible)
+        });
         let lane = if want.task.kind.is_control() {
             Lane::Control
         } else {
@@ -58,7 +64,11 @@ impl Candidates {
             let with_room = all.filter(|&at| capacities.has_room(at, lane));
             Order::Ranked(with_room.map(rank).collect())
         };
-        Self { eligible, order }
+        Self {
+            eligible,
+            overruled,
+            order,
+        }
     }
 
     /// Returns the worker that should get a task; `None` if there is no room for it.
@@ -68,7 +78,8 @@ impl Candidates {
         want: &TaskRequest<'_>,
     ) -> Option<usize> {
         if !want.avoided.is_empty() || want.preferred.is_some() {
-            return self.choose_among_all(capacities, want);
+            let overruled = self.choose_overruled(capacities, want);
+            return overruled.or_else(|| self.choose_among_all(capacities, want));
         }
         match &mut self.order {
             Order::Ranked(ranked) => best(ranked, capacities, want),
@@ -84,6 +95,22 @@ impl Candidates {
                 in_turn(turn_of(want)?, fitting)
             }
         }
+    }
+
+    /// Gives each overruled worker one try at a task that keeps moving. Its mount may have come
+    /// back, while those of the others hang.
+    fn choose_overruled(
+        &self,
+        capacities: &Capacities<'_>,
+        want: &TaskRequest<'_>,
+    ) -> Option<usize> {
+        let table = want.job.active()?.table(want.task)?;
+        if table.moves(want.task.index) < QUICK_MOVES {
+            return None;
+        }
+        self.overruled.iter().copied().find(|&at| {
+            !want.avoided.contains(&capacities.worker(at).id) && capacities.has_place(at, want)
+        })
     }
 
     fn choose_among_all(
@@ -146,9 +173,6 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     let seeing = (0..capacities.len()).filter(|&at| sees(capacities.worker(at)));
     let (mut permitting, refusing): (Vec<usize>, Vec<usize>) = seeing.partition(|&at| permits(at));
     narrow(&mut permitting, |at| !capacities.is_last_resort(at));
-    if let Some(active) = want.job.active() {
-        avoid_doubted(capacities, active, &mut permitting);
-    }
     if !permitting.is_empty() {
         return permitting;
     }
@@ -163,22 +187,28 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     }
 }
 
-/// Leaves out the workers that have missed something which a job needs, if another one would run it.
-fn avoid_doubted(capacities: &Capacities<'_>, active: &Active, workers: &mut Vec<usize>) {
+/// Leaves out the workers that have missed something which a job needs, if another would run it.
+/// Returns the overruled ones among those.
+fn avoid_doubted(
+    capacities: &Capacities<'_>,
+    active: &Active,
+    workers: &mut Vec<usize>,
+) -> Vec<usize> {
     let doubted: BTreeSet<WorkerId> = active.opinions.doubted().collect();
     if doubted.is_empty() {
-        return;
+        return Vec::new();
     }
     let (state, liveness) = (capacities.state, capacities.liveness);
     let is_awake = |at| !asks_for_no_tasks(state, liveness, capacities.worker(at));
+    let is_overruled = |at| {
+        active
+            .opinions
+            .overruled
+            .contains(&capacities.worker(at).id)
+    };
+    let mut overruled = workers.clone();
     // An overruled worker would fail the job, so a stall elsewhere does not bring it back.
-    narrow(workers, |at| {
-        is_awake(at)
-            && !active
-                .opinions
-                .overruled
-                .contains(&capacities.worker(at).id)
-    });
+    narrow(workers, |at| is_awake(at) && !is_overruled(at));
     // One that is only doubted is better than a worker that may never begin the task.
     let is_overdue = has_overdue_opinion(state, active);
     narrow(workers, |at| {
@@ -186,6 +216,8 @@ fn avoid_doubted(capacities: &Capacities<'_>, active: &Active, workers: &mut Vec
         let is_given_up = is_overdue && liveness.still.is_blocked(worker);
         is_awake(at) && !doubted.contains(&worker) && !is_given_up
     });
+    overruled.retain(|&at| is_overruled(at) && workers.binary_search(&at).is_err());
+    overruled
 }
 
 /// Keeps the workers that are good, unless none is.

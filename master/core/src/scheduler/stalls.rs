@@ -17,12 +17,9 @@ use super::permission::suits;
 use super::second_opinion::{avoided, awaits_opinion};
 use crate::command::Grant;
 use crate::level::Level;
+use crate::limits::QUICK_MOVES;
 use crate::state::running_limit::GrantBudget;
 use crate::state::{Job, Objection, Occasion, Running, State, Worker};
-
-/// After this many moves, a task must stand still twice as long for each further one. It may be
-/// slow everywhere.
-const QUICK_MOVES: usize = 3;
 
 /// Stalled attempts that one run looks at. Each costs a search among all workers.
 const STALLS_MAX: usize = 256;
@@ -115,27 +112,31 @@ fn is_due_to_move(liveness: &LivenessView, moves: usize, stillness: Stillness) -
     !stillness.is_past_recall && stillness.still_ms >= wait_ms
 }
 
-/// Returns the workers on which a task stands still that another worker could take over. All its
-/// attempts have stalled, so none has done that yet.
+/// Returns the workers on which a task stands still that another worker could take over, and those
+/// that this task has left before. All its attempts have stalled, so none has taken it over yet.
 pub(crate) fn holding_up(state: &State, liveness: &LivenessView) -> BTreeSet<WorkerId> {
     let still = &liveness.still;
-    let holds_up = |(attempt, worker, stillness): &(AttemptId, WorkerEpoch, Stillness)| {
+    let mut workers = BTreeSet::new();
+    for (attempt, worker, stillness) in still.stalled() {
         let task = attempt.task;
-        let active = state.check_live(*attempt, *worker).ok();
+        let active = state.check_live(attempt, worker).ok();
         let Some(table) = active.and_then(|active| active.table(task)) else {
-            return false;
+            continue;
         };
         let stands_still = |live: &Running| {
             let number = live.number;
             let attempt = AttemptId { task, number };
             still.is_stalled(attempt) || is_queued_behind_stall(liveness, attempt, live.worker)
         };
-        stillness.waits_for.is_none()
-            && is_due_to_move(liveness, table.moves(task.index), *stillness)
+        if stillness.waits_for.is_none()
+            && is_due_to_move(liveness, table.moves(task.index), stillness)
             && table.live(task.index).iter().all(stands_still)
-    };
-    let stalled = still.stalled().filter(holds_up);
-    stalled.map(|(_, worker, _)| worker.worker).collect()
+        {
+            workers.insert(worker.worker);
+            workers.extend(table.moved_from(task.index));
+        }
+    }
+    workers
 }
 
 struct RescueRun<'a> {

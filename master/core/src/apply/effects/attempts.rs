@@ -2,7 +2,7 @@
 
 use vivat_shared::attempt::Counters;
 use vivat_shared::cause::{FailureCause, InputRange, JobFailure};
-use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch};
+use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 use vivat_shared::limits::LOSSES_MAX;
 use vivat_shared::run_time::RunReport;
 use vivat_shared::timeline::{AttemptEnd, KillReason};
@@ -16,6 +16,8 @@ use crate::apply::Context;
 use crate::apply::second_opinion::settle_opinions;
 use crate::apply::store_outage::end_store_wait;
 use crate::command::Event;
+use crate::level::Level;
+use crate::limits::QUICK_MOVES;
 use crate::state::timeline::SpanEnd;
 use crate::state::{Active, AttemptLoss, Job, JobEnd, Running, State};
 
@@ -44,6 +46,19 @@ pub(in crate::apply) fn release(
         .is_some_and(|table| table.release(attempt.task.index, attempt.number))
 }
 
+/// Stops avoiding an overruled worker, if it has done a task that kept moving between the others.
+fn trust_again(state: &mut State, task: TaskId, worker: WorkerId) {
+    if state.level >= Level::V0_7
+        && let Some(active) = state.active_mut(task.round.job)
+        && active.opinions.overruled.contains(&worker)
+        && active
+            .table(task)
+            .is_some_and(|table| table.moves(task.index) >= QUICK_MOVES)
+    {
+        active.opinions.overruled.remove(&worker);
+    }
+}
+
 /// Records the outcome of a granted attempt as the outcome of its task, and stops the task's other
 /// attempt if there is one.
 pub(in crate::apply) fn accept(
@@ -53,6 +68,7 @@ pub(in crate::apply) fn accept(
     counters: &Counters,
     run: &RunReport,
 ) {
+    trust_again(context.state, attempt.task, worker.worker);
     settle_opinions(context.state, attempt.task, worker.worker, run);
     end_store_wait(context.state, attempt);
     note_pace(context.state, attempt, worker);
