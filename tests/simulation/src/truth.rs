@@ -27,9 +27,6 @@ use crate::world::World;
 const NEEDLESS_FAILURES_MAX: u32 = 3;
 /// After the faults, a job may have neither an attempt nor a reason for this long.
 const SILENT_WAIT_MAX_MS: u64 = 20_000;
-/// The log takes a grant that a mark has overtaken for the choice of a last resort. The job then
-/// counts on that worker, until the leader has taken the attempt back.
-const OVERTAKEN_GRANT_MS: u64 = 3_000;
 
 /// The copy of a block, or the handover of the segments of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -232,8 +229,15 @@ pub fn has_better_transfer(world: &World, at: MasterAt, transfer: Transfer) -> b
         Cargo::Block(_) => !holders.contains(&worker.id),
         Cargo::Segments(job) => state.job(job).is_some_and(|job| worker.can_work_for(job)),
     };
-    let is_source = |from: &&WorkerId| state.is_registered(**from) && !is_marked(state, **from);
-    sound_workers(world, state).filter(may_take).any(|taker| {
+    // Until a process has learnt its epoch, it sends the leader no heartbeat.
+    let has_session = |worker: WorkerId| {
+        let process = machine(world, worker).and_then(|machine| machine.process.as_ref());
+        let known = process.and_then(|process| process.epoch);
+        known.is_some_and(|known| state.current_epoch(worker) == Some(known.epoch))
+    };
+    let is_source = |from: &&WorkerId| has_session(**from) && !is_marked(state, **from);
+    let takers = sound_workers(world, state).filter(|taker| has_session(taker.id));
+    takers.filter(may_take).any(|taker| {
         holders.iter().filter(is_source).any(|&from| {
             let other = Transfer {
                 from,
@@ -284,11 +288,12 @@ pub fn check_locations(
         // A worker that is cut off can read its own disk.
         let is_own =
             holder == reader && machine(world, holder).is_some_and(|own| !own.faults.disk_hangs());
-        let chosen_ms = world.oracle.granted_when_marked_ms(job, holder);
-        let is_overtaken = chosen_ms.is_some_and(|ms| world.env.now_ms < ms + OVERTAKEN_GRANT_MS);
+        // The log cannot tell a grant that a mark has overtaken from a last resort. So the job
+        // counts on that worker until its next grant. `check_grants` judges the choice itself.
+        let is_last_runner = world.oracle.marked_runner(job) == Some(holder);
         !location.size.is_empty()
             && !is_own
-            && !is_overtaken
+            && !is_last_runner
             && is_known_unreadable(world, state, holder)
     });
     if let (Some(location), Some(known)) = (broken, state.job(job))

@@ -13,9 +13,9 @@ use crate::evidence::Fact;
 use crate::truth::is_marked;
 
 impl Oracle {
-    /// Returns when a worker has last got a task of a job although it was marked.
-    pub fn granted_when_marked_ms(&self, job: JobId, worker: WorkerId) -> Option<u64> {
-        self.marked_grants.get(&(job, worker)).copied()
+    /// Returns the worker of a job's last grant, if it was marked then.
+    pub fn marked_runner(&self, job: JobId) -> Option<WorkerId> {
+        self.marked_runners.get(&job).copied()
     }
 
     pub(super) fn granted(
@@ -26,8 +26,9 @@ impl Oracle {
     ) {
         let task = attempt.task;
         if is_marked(&self.reference, worker.worker) {
-            let key = (attempt.job(), worker.worker);
-            self.marked_grants.insert(key, env.now_ms);
+            self.marked_runners.insert(attempt.job(), worker.worker);
+        } else {
+            self.marked_runners.remove(&attempt.job());
         }
         let known = self
             .attempt_states

@@ -111,8 +111,8 @@ pub struct Oracle {
     /// Attempts that were granted while another attempt at the task was live.
     backups: BTreeSet<AttemptId>,
     accepted: BTreeMap<TaskId, AttemptId>,
-    /// When a worker has last got a task of a job although it was marked.
-    marked_grants: BTreeMap<(JobId, WorkerId), u64>,
+    /// The worker of each job's last grant, if it was marked then.
+    marked_runners: BTreeMap<JobId, WorkerId>,
     /// Closed rounds, and the blocks in which their results are stored.
     close_results: BTreeMap<RoundId, Vec<BlockId>>,
     ever_accepted: BTreeSet<TaskId>,

@@ -93,7 +93,7 @@ enum Pending {
 /// A worker process.
 #[derive(Debug)]
 pub(crate) struct Process {
-    epoch: Option<WorkerEpoch>,
+    pub(crate) epoch: Option<WorkerEpoch>,
     /// Attempts that were running when the previous process died.
     crashed: Vec<AttemptId>,
     /// True once the segments on the disk were reported under this epoch.
