@@ -194,7 +194,7 @@ pub const OPINIONS_MAX: usize = 4;
 pub const DOUBTED_TASKS_MAX: usize = 256;
 
 /// After this many moves, a task must stand still twice as long for each further one, because it
-/// may be slow everywhere. Workers that its job has overruled may then try it, too.
+/// may be slow everywhere. Workers that its job doubts may then try it, too.
 pub const QUICK_MOVES: usize = 3;
 
 /// How long a plan or a commit waits for the best worker to give a second opinion, in milliseconds.

@@ -432,6 +432,26 @@ fn reduce_that_must_not_be_repeated_is_asked_to_move_and_not_revoked() {
 }
 
 #[test]
+fn second_opinion_that_keeps_stalling_on_two_workers_returns_to_the_first_one() {
+    let mut runner = started(&[
+        "register alpha; register beta; register gamma; submit job reducers=1",
+        PLANNED,
+        "assign worker-3 job-1.0.0.map-0; failed worker-3 job-1.0.0.map-0.1 not-found",
+    ]);
+    for (number, worker) in (2..).zip(["worker-1", "worker-2", "worker-1", "worker-2"]) {
+        let grants = run(&mut runner, "schedule worker-1=0 worker-2=0 worker-3=9c");
+        assert!(!grants.contains("map-0"), "{grants}");
+        let killed = format!("killed {worker} job-1.0.0.map-0.{number} stalled");
+        run(
+            &mut runner,
+            &format!("assign {worker} job-1.0.0.map-0; {killed}"),
+        );
+    }
+    let grants = run(&mut runner, "schedule worker-1=0 worker-2=0 worker-3=9c");
+    assert!(grants.contains("map-0"), "{grants}");
+}
+
+#[test]
 fn overruled_worker_gets_a_task_only_when_that_has_stalled_three_times() {
     let mut runner = started(&[
         "register alpha; register beta; submit job reducers=1",

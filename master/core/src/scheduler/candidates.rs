@@ -23,8 +23,8 @@ use crate::state::{Active, Lane, Worker};
 pub(super) struct Candidates {
     /// All of them, with or without room.
     eligible: Vec<usize>,
-    /// Those that would be eligible if the job had not overruled them.
-    overruled: Vec<usize>,
+    /// Those that would be eligible if the job did not doubt them.
+    doubted: Vec<usize>,
     order: Order,
 }
 
@@ -45,7 +45,7 @@ enum Order {
 impl Candidates {
     pub(super) fn find(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Self {
         let mut eligible = eligible(capacities, want);
-        let overruled = want.job.active().map_or_else(Vec::new, |active| {
+        let doubted = want.job.active().map_or_else(Vec::new, |active| {
             avoid_doubted(capacities, active, &mut eligible)
         });
         let lane = if want.task.kind.is_control() {
@@ -66,7 +66,7 @@ impl Candidates {
         };
         Self {
             eligible,
-            overruled,
+            doubted,
             order,
         }
     }
@@ -78,8 +78,8 @@ impl Candidates {
         want: &TaskRequest<'_>,
     ) -> Option<usize> {
         if !want.avoided.is_empty() || want.preferred.is_some() {
-            let overruled = self.choose_overruled(capacities, want);
-            return overruled.or_else(|| self.choose_among_all(capacities, want));
+            let doubted = self.choose_doubted(capacities, want);
+            return doubted.or_else(|| self.choose_among_all(capacities, want));
         }
         match &mut self.order {
             Order::Ranked(ranked) => best(ranked, capacities, want),
@@ -97,19 +97,23 @@ impl Candidates {
         }
     }
 
-    /// Gives each overruled worker one try at a task that keeps moving. Its mount may have come
-    /// back, while those of the others hang.
-    fn choose_overruled(
-        &self,
-        capacities: &Capacities<'_>,
-        want: &TaskRequest<'_>,
-    ) -> Option<usize> {
-        let table = want.job.active()?.table(want.task)?;
-        if table.moves(want.task.index) < QUICK_MOVES {
+    /// Gives a task that keeps moving to a doubted worker. Its mount may have come back, while
+    /// those of the others hang. One that was overruled gets a single try, so never the last word.
+    fn choose_doubted(&self, capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Option<usize> {
+        let active = want.job.active()?;
+        if self.doubted.is_empty() || active.table(want.task)?.moves(want.task.index) < QUICK_MOVES
+        {
             return None;
         }
-        self.overruled.iter().copied().find(|&at| {
-            !want.avoided.contains(&capacities.worker(at).id) && capacities.has_place(at, want)
+        let tries = |at: usize| tries(want, capacities.worker(at));
+        let fewest = self.eligible.iter().copied().map(tries).min()?;
+        self.doubted.iter().copied().find(|&at| {
+            let is_overruled = active
+                .opinions
+                .overruled
+                .contains(&capacities.worker(at).id);
+            let is_its_turn = tries(at) == 0 || (!is_overruled && tries(at) < fewest);
+            is_its_turn && capacities.has_place(at, want)
         })
     }
 
@@ -143,13 +147,7 @@ impl Candidates {
             .collect();
         narrow(&mut fits, |at| !has_stall(at));
         // If it has been everywhere, it takes the workers in turn.
-        let tries = |at: &usize| {
-            let worker = capacities.worker(*at).id;
-            want.avoided
-                .iter()
-                .filter(|&&tried| tried == worker)
-                .count()
-        };
+        let tries = |at: &usize| tries(want, capacities.worker(*at));
         let fewest = fits.iter().map(tries).min();
         fits.retain(|at| Some(tries(at)) == fewest);
         let is_preferred = |at: &usize| Some(capacities.worker(*at).id) == want.preferred;
@@ -188,7 +186,7 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
 }
 
 /// Leaves out the workers that have missed something which a job needs, if another would run it.
-/// Returns the overruled ones among those.
+/// Returns the doubted ones that it has left out.
 fn avoid_doubted(
     capacities: &Capacities<'_>,
     active: &Active,
@@ -206,7 +204,7 @@ fn avoid_doubted(
             .overruled
             .contains(&capacities.worker(at).id)
     };
-    let mut overruled = workers.clone();
+    let mut left_out = workers.clone();
     // An overruled worker would fail the job, so a stall elsewhere does not bring it back.
     narrow(workers, |at| is_awake(at) && !is_overruled(at));
     // One that is only doubted is better than a worker that may never begin the task.
@@ -216,8 +214,16 @@ fn avoid_doubted(
         let is_given_up = is_overdue && liveness.still.is_blocked(worker);
         is_awake(at) && !doubted.contains(&worker) && !is_given_up
     });
-    overruled.retain(|&at| is_overruled(at) && workers.binary_search(&at).is_err());
-    overruled
+    left_out.retain(|&at| {
+        doubted.contains(&capacities.worker(at).id) && workers.binary_search(&at).is_err()
+    });
+    left_out
+}
+
+/// Returns how often a task has come to nothing on a worker.
+fn tries(want: &TaskRequest<'_>, worker: &Worker) -> usize {
+    let avoided = want.avoided.iter();
+    avoided.filter(|&&tried| tried == worker.id).count()
 }
 
 /// Keeps the workers that are good, unless none is.
