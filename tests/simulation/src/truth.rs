@@ -155,8 +155,9 @@ fn needed_blocks(state: &State) -> impl Iterator<Item = (BlockId, &[WorkerId])> 
 }
 
 /// Checks a worker that the leader lets go: all that is needed must have a copy on another machine
-/// that worked when the question was first asked.
-pub fn check_may_go(world: &mut World, at: MasterAt, worker: WorkerId) {
+/// that worked when the question was first asked. A request to leave may arrive after its machine
+/// has stopped wanting that, so `has_asked_to_leave` tells of one.
+pub fn check_may_go(world: &mut World, at: MasterAt, worker: WorkerId, has_asked_to_leave: bool) {
     world.env.note(Fact::WorkerMayGo);
     let state = &world.masters[at].state;
     let Some(own) = machine(world, worker) else {
@@ -194,7 +195,8 @@ pub fn check_may_go(world: &mut World, at: MasterAt, worker: WorkerId) {
                 && status != Some(HealthStatus::Unhealthy)
                 && state.worker(other.worker_id).is_some_and(suits)
         };
-        own.leaving.is_none() || view::workers(state).iter().any(could_read)
+        let leaves_by_itself = has_asked_to_leave || own.leaving.is_some();
+        !leaves_by_itself || view::workers(state).iter().any(could_read)
     };
     let download = state.jobs().filter(needs_download).find(must_stay_for);
     if let Some(detail) = last_copy {

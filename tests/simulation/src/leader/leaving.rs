@@ -35,7 +35,7 @@ pub(super) fn leave(
     request.awaits_holders =
         !holdings(world, at, id).is_some_and(|holds| holds.may_go(request.may_drop));
     if !request.awaits_holders {
-        truth::check_may_go(world, at, id);
+        truth::check_may_go(world, at, id, true);
     }
     let to_what = Question::Plain;
     let purpose = Purpose::Answer { call, to_what };
@@ -139,7 +139,7 @@ fn may_go(world: &mut World, at: MasterAt, worker: WorkerEpoch) -> bool {
         && world.has_decided(at)
         && holdings(world, at, worker.worker).is_some_and(|holds| holds.may_go(false));
     if may_go {
-        truth::check_may_go(world, at, worker.worker);
+        truth::check_may_go(world, at, worker.worker, false);
     }
     may_go
 }
