@@ -111,6 +111,40 @@ fn retry_of_a_job_that_was_never_planned_does_not_take_its_namesakes_result() {
 }
 
 #[test]
+fn cancelled_overwrite_of_a_backup_leaves_later_rows_until_it_is_retried() {
+    let mut cluster = Cluster::start(Shape {
+        workers: 0,
+        ..Shape::ONE_MASTER
+    });
+    fs::write(cluster.path("keeps-the-folder-from-looking-unmounted"), "").expect("it is ours");
+    let flags = ["--parts-format", "delta", "--overwrite"];
+    let cancelled = submit(&cluster, 1, "table", &flags);
+    cluster.run(&["cluster", "snapshot", "save", BACKUP]);
+    cluster.run(&["job", "cancel", &cancelled]);
+    cluster.add_worker();
+    cluster.await_success(&append(&cluster, 2));
+
+    restore(&mut cluster);
+    assert_fails(&cluster, &cancelled, "the table has changed since");
+    assert_eq!(values(&cluster, "table"), "n 2 ");
+    cluster.run(&["job", "retry", &cancelled]);
+    cluster.await_success(&cancelled);
+    assert_eq!(values(&cluster, "table"), "n 1 ");
+}
+
+#[test]
+fn upload_after_a_second_restore_meets_no_blocks_of_the_first() {
+    let mut cluster = Cluster::start(Shape::ONE_MASTER);
+    cluster.run(&["cluster", "snapshot", "save", BACKUP]);
+    for text in ["first\n", "second\n"] {
+        restore(&mut cluster);
+        fs::write(cluster.path("text"), text).expect("it is ours");
+        cluster.run(&["data", "put", "text", "text"]);
+        assert_eq!(cluster.run(&["data", "cat", "text"]), text.as_bytes());
+    }
+}
+
+#[test]
 fn job_of_a_backup_leaves_what_an_earlier_job_has_written_after_it() {
     let mut cluster = Cluster::start(Shape {
         workers: 0,

@@ -61,7 +61,8 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     if let Some(UncheckedAbsence { place }) = job.details.get() {
         let text = format!(
             "one worker found nothing at {place}, and the others could not look, because they are \
-             lost, draining or unhealthy; if something is there, check that worker's mounts"
+             lost, draining, unhealthy or outside their hours; if something is there, check that \
+             worker's mounts"
         );
         remarks.push(Remark::new("unchecked-absence", text));
     }

@@ -51,6 +51,11 @@ impl JobPast {
         self.settled_below.is_some()
     }
 
+    /// Returns true if the job is known to be newer than this time, in milliseconds since 1970.
+    pub(super) fn was_submitted_after(self, time_ms: i64) -> bool {
+        self.submitted_at_ms.is_some_and(|own_ms| own_ms >= time_ms)
+    }
+
     fn may_have_run(self) -> bool {
         self.is_retry || self.is_restored()
     }

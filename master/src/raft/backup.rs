@@ -18,6 +18,7 @@ use bytes::Bytes;
 use openraft::entry::RaftEntry;
 use vivat_core::State;
 use vivat_core::command::{Proposal, SeatCommand};
+use vivat_ground::WallClock;
 use vivat_shared::ids::{ClusterId, NodeId, Seat};
 
 use super::bootstrap::draw_node_id;
@@ -262,6 +263,9 @@ pub fn restore(
     let log_id = LogId::new(committed_leader(term), index + 1);
     let begin_anew = first_entry(&state);
     vivat_core::apply(&mut state, log_id.index, &begin_anew);
+    // Workers may have the blocks of an earlier restore of this backup. No cluster makes a dataset
+    // in every millisecond, so their numbers are below the time.
+    state.skip_datasets_up_to(WallClock::default().now_ms());
     let node = MemberNode {
         seat: seat.0,
         raft_address: raft_address.to_owned(),

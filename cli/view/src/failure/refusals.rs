@@ -79,8 +79,10 @@ impl From<DataError> for Failure {
                 Self::new("block-unreachable", exit::TEMPORARY, message)
                     .hint("a worker that has it may come back: `vivat node list`; then again")
             }
-            DataError::Unreadable { .. } => Self::new("block-lost", exit::FAILED, message)
-                .hint("no worker has this block any more: put the dataset again"),
+            DataError::Unreadable { .. } => Self::new("block-lost", exit::FAILED, message).hint(
+                "repair or start a worker that had this block (`vivat node list`), or put the \
+                     dataset again with --overwrite",
+            ),
             DataError::NoTaker { .. } => {
                 Self::new("no-worker", exit::TEMPORARY, message).hint(NO_ROOM)
             }

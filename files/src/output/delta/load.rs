@@ -7,6 +7,7 @@ use vivat_engine::{NewFiles, Target};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::{LoadStart, StaleLedger, StaleReason, UnguardedTable};
 use vivat_shared::shown::shown;
+use vivat_shared::table_output::Operation;
 
 use super::ledger::{self, Chain, Ledger};
 use super::loaded::LoadedFiles;
@@ -105,6 +106,10 @@ impl DeltaTable {
             )
         })?;
 
+        if !is_committed && let Some(version) = version {
+            self.check_past(version)?;
+        }
+
         let definition = log.definition();
         if definition.is_some() && self.if_exists == IfExists::Refuse && !is_committed {
             return Err(self.exists_already());
@@ -124,6 +129,25 @@ impl DeltaTable {
             files: LoadedFiles::default(),
             stale_ledger: None,
         })
+    }
+
+    /// Keeps a job of a backup from removing rows that came after its end. It may have been
+    /// cancelled since, or have found nothing to change. Neither leaves a commit.
+    fn check_past(&self, version: u64) -> Result<(), FailureCause> {
+        let removes_rows = matches!(self.if_exists, IfExists::Overwrite | IfExists::Rewrite)
+            && self.output.operation != Some(Operation::Optimize);
+        if !removes_rows || !self.past.is_restored() {
+            return Ok(());
+        }
+        let last = self.store.stat(&format!("_delta_log/{version:020}.json"));
+        let last = last.map_err(|error| self.cause(&error))?;
+        if last.is_some_and(|last| self.past.was_submitted_after(last.modified_ms)) {
+            return Ok(());
+        }
+        Err(self.protected(
+            "the masters come from a backup, and the table has changed since this job was \
+             submitted; `vivat job retry` runs the job anyway",
+        ))
     }
 
     /// Refuses to create a table among other files, which a vacuum would delete.

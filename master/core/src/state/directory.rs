@@ -192,6 +192,13 @@ impl Directory {
         self.skipped.push(first..=self.last);
     }
 
+    /// Skips all ids up to this number.
+    pub(crate) fn skip_up_to(&mut self, number: u64) {
+        if number > self.last {
+            self.skip(number - self.last);
+        }
+    }
+
     /// Returns the ids that were skipped when a backup was restored. Blocks with these dataset ids
     /// stay on the workers' disks.
     pub fn forgotten(&self) -> impl Iterator<Item = RangeInclusive<DatasetId>> + '_ {
