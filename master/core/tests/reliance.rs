@@ -515,3 +515,13 @@ fn failed_copy_is_not_repeated_because_other_ends_have_failed_more_often_before(
     }
     assert_eq!(ends(&copies(runner.state(), &view)), [(1, 3)]);
 }
+
+#[test]
+fn failed_copy_is_not_repeated_because_another_block_has_failed_between_the_other_ends() {
+    let runner = started(&[DATASET, "drain worker-2 on"]);
+    let mut view = disks(runner.state());
+    let block = copies(runner.state(), &view)[0].block.id;
+    view.failures.note_copy(block, WorkerId(1), WorkerId(3), 0);
+    view.failures.note(WorkerId(2), WorkerId(3), 0);
+    assert_eq!(ends(&copies(runner.state(), &view)), [(2, 3)]);
+}

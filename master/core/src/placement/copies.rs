@@ -372,7 +372,9 @@ impl<'a> Ends<'a> {
                 let source = (from.outgoing, from.lasts.is_ok());
                 let same_host = hosts.contains(to.worker.info.host.0.as_str());
                 let target = (same_host, to.incoming, Reverse(to.free));
-                let failures = self.failures.rank(from.worker.id, to.worker.id);
+                let failures = self
+                    .failures
+                    .rank_copy(block.id, from.worker.id, to.worker.id);
                 (failures, source, target)
             })
             .map(|(from, to)| (from.worker.id, to.worker.id))?;

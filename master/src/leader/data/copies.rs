@@ -140,7 +140,7 @@ impl Leader {
                 error = %error,
                 "a copy was not made"
             );
-            self.note_failed_transfer(from.worker, to.worker);
+            self.note_failed_copy(block.id, from.worker, to.worker);
             tokio::time::sleep(PAUSE).await;
             return;
         }

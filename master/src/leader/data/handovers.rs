@@ -63,7 +63,7 @@ impl Leader {
             Ok(maps) => tracing::info!(%from, %to, maps, "segments handed over"),
             Err(error) => {
                 tracing::warn!(%from, %to, error = %error, "segments were not handed over");
-                self.note_failed_transfer(from, to);
+                self.note_failed_handover(from, to);
                 tokio::time::sleep(PAUSE).await;
             }
         }

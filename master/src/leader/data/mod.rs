@@ -401,7 +401,12 @@ impl Leader {
         });
     }
 
-    fn note_failed_transfer(&self, from: WorkerId, to: WorkerId) {
+    fn note_failed_copy(&self, block: BlockId, from: WorkerId, to: WorkerId) {
+        let age_ms = self.raft.age_ms(self.term);
+        self.data.seen().failures.note_copy(block, from, to, age_ms);
+    }
+
+    fn note_failed_handover(&self, from: WorkerId, to: WorkerId) {
         let age_ms = self.raft.age_ms(self.term);
         self.data.seen().failures.note(from, to, age_ms);
     }

@@ -15,7 +15,7 @@ use super::{Leader, Purpose, Question};
 use crate::event::{LeaderTimer, MasterAt, OpenCall, Request, Response};
 use crate::evidence::Fact;
 use crate::jobs::SPLIT_BYTES;
-use crate::truth::{self, Transfer};
+use crate::truth::{self, Cargo, Transfer};
 use crate::world::World;
 
 /// A dataset is abandoned if nobody writes to it for this long.
@@ -168,10 +168,12 @@ impl World {
         let Some(leader) = self.masters[at].leader.as_mut() else {
             return;
         };
-        leader
-            .data
-            .failures
-            .note(transfer.from, transfer.to, self.env.now_ms);
+        let (Transfer { from, to, .. }, now_ms) = (transfer, self.env.now_ms);
+        match transfer.cargo {
+            Cargo::Block(block) => leader.data.failures.note_copy(block, from, to, now_ms),
+            Cargo::Segments(_) => leader.data.failures.note(from, to, now_ms),
+        }
+        self.env.say(|| format!("{transfer:?} fails"));
         let is_needless = has_better && !leader.data.without_choice.contains(&transfer);
         let failures = leader.data.needless_failures.entry(transfer).or_default();
         *failures = if is_needless { *failures + 1 } else { 0 };
