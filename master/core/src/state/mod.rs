@@ -281,12 +281,6 @@ impl State {
         &self.directory
     }
 
-    /// Gives new datasets numbers above this one. Only a restore calls it, before the state has a
-    /// log.
-    pub fn skip_datasets_up_to(&mut self, number: u64) {
-        self.directory.skip_up_to(number);
-    }
-
     /// Returns the schedules.
     #[must_use]
     pub fn schedules(&self) -> &Schedules {

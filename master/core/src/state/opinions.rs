@@ -20,6 +20,7 @@
 //! | no answer from a store | no other has tried | another worker gets the task |
 //! | no answer from a store | another has failed, or there is none | the job waits |
 //! | success | others have missed what it has found | they are overruled; the job avoids them |
+//! | success | it was overruled, and the task has moved three times | the job trusts it again |
 //!
 //! If the scheduler finds no better worker, the first one gets the task again.
 
