@@ -21,6 +21,7 @@
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
 //! - `task/` makes a step of it all, and runs its plan attempt and its tasks.
 //! - `inspect.rs` asks about DataFusion's plans and expressions, and `trees.rs` rewrites them.
+//! - `probe.rs` has the points at which the search of queries steers and watches the engine.
 //! - `leaf.rs` makes operators of streams.
 //! - `stored.rs` encodes what these hand to one another.
 //! - `sink/` encodes the result.
@@ -36,6 +37,8 @@ mod leaf;
 mod lineage;
 mod merge;
 mod plan;
+#[cfg(not(test))]
+mod probe;
 mod removal;
 mod sink;
 mod source;
@@ -47,6 +50,9 @@ mod tests;
 mod trees;
 mod tuning;
 mod types;
+
+#[cfg(test)]
+use tests::search::probe;
 
 pub use dialect::syntax::rewrite::function_names;
 pub use dialect::syntax::{

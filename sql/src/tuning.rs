@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 use vivat_shared::query::TASKS_MAX;
 use vivat_shared::stage::{Merging, ReplanReason};
 
+use crate::probe::threshold;
+
 /// A task scans at least this part of a split, and at most this many splits.
 pub(crate) const SPLIT_FACTOR: u64 = 8;
 /// The rows between stages have no unused columns, so a smaller input is worth a task.
@@ -205,7 +207,7 @@ impl Tuning {
         partitions: usize,
     ) -> bool {
         let tasks = self.slots.min(partitions as u64);
-        build_rows > FEW_ROWS
+        build_rows > threshold(FEW_ROWS, 2)
             && build_rows.saturating_mul(tasks)
                 > build_rows
                     .saturating_add(probe_rows)

@@ -26,6 +26,7 @@ use datafusion::physical_plan::aggregates::group_values::{GroupValues, new_group
 use datafusion::physical_plan::aggregates::order::GroupClustering;
 
 use super::{Chooser, Rule, label};
+use crate::probe::threshold;
 use crate::trees::RewritePlan;
 
 /// With fewer groups, DataFusion's hash sets are as fast.
@@ -205,7 +206,7 @@ impl Pairs {
             .map(|(group, value)| Pair(((group as u64) << 32) | value as u64));
         self.pairs.extend(pairs);
 
-        if self.pairs.len() >= SORTED_PAIRS_MIN.max(2 * self.sorted) {
+        if self.pairs.len() >= threshold(SORTED_PAIRS_MIN, 4).max(2 * self.sorted) {
             self.sort();
         }
         Ok(())

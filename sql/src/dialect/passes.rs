@@ -53,6 +53,7 @@ use crate::choices::{
 use crate::differences::{DisguiseWatches, RestoreWatches, Suspects, watching_rule};
 use crate::functions::PIN;
 use crate::functions::replacements::PlainDollars;
+use crate::probe::{for_speed, in_place, pass};
 use crate::tuning::Tuning;
 
 /// Rewrites a statement that has just been parsed, and returns the tables that it reads.
@@ -63,12 +64,14 @@ pub(super) fn rewrite_syntax(
     materialized: &[Location],
 ) -> Result<Vec<TableName>, Refusal> {
     // Computes arithmetic before `||`. `corrections.slt`
-    walk::for_each_expr(tree, precedence::regroup);
+    in_place("precedence", tree, |tree| {
+        walk::for_each_expr(tree, precedence::regroup)
+    });
 
     // Rewrites or refuses each clause and call that DataFusion would ignore, misread or not know.
     // It follows `regroup`, which would tear apart the expressions that it builds without
     // parentheses. `clauses.slt`, `functions.slt`, `quantiles.slt`, `refusals.slt`
-    rewrite::rewrite(tree, materialized)?;
+    in_place("rewrite", tree, |tree| rewrite::rewrite(tree, materialized))?;
 
     // Replaces each call like `read_csv(...)` by the name of a table. `readers.slt`
     tables::take(tree)
@@ -103,16 +106,20 @@ impl<'s> ScriptPasses<'s> {
         self.spellings.apply(&mut tree);
 
         // Computes a common table once if it calls a function like `random`. `corrections.slt`
-        self.volatile.materialize(&mut tree);
+        in_place("volatile", &mut tree, |tree| {
+            self.volatile.materialize(tree)
+        });
 
         // Does the same if the copies of a table would multiply. `growth.rs`
-        repeats::materialize(&mut tree);
+        in_place("repeats", &mut tree, repeats::materialize);
 
         // Rewrites `using`, `order by all`, `summarize`, and names that both a column and an item
         // of `select` have. `corrections.slt`, `order.slt`
         let describe = |query| self.columns_of(query, state);
-        scopes::resolve(&mut tree, &describe, &|alias, planned| {
-            self.spellings.of_subquery(&parsed.typed, alias, planned)
+        in_place("scopes", &mut tree, |tree| {
+            scopes::resolve(tree, &describe, &|alias, planned| {
+                self.spellings.of_subquery(&parsed.typed, alias, planned)
+            })
         })?;
         Ok(tree)
     }
@@ -125,7 +132,7 @@ impl<'s> ScriptPasses<'s> {
     ) -> Result<LogicalPlan> {
         // Notes the types within high expressions. `growth.rs`
         let mut marked = tree.clone();
-        if pins::mark(&mut marked) {
+        if in_place("pins", &mut marked, pins::mark) {
             // Pins change the names that DataFusion derives, like `t.a + t.b`. So they are given up
             // if the result shows such a name, or if an error may come from one.
             match self.plan_without_pins(marked, state).await {
@@ -178,17 +185,17 @@ pub(crate) fn add_planners(builder: SessionStateBuilder) -> SessionStateBuilder 
 pub(crate) fn prepare(plan: LogicalPlan) -> Result<LogicalPlan> {
     // Orders the columns that only `order by` needs, so that all workers make the same plan.
     // `order.slt`
-    let plan = sort_columns::order_by_name(plan)?;
+    let plan = pass("sort_columns", plan, sort_columns::order_by_name)?;
 
     // Pins the names of the computed keys of grouping sets. It precedes every pass that rewrites
     // expressions. `corrections.slt`
-    let plan = grouping_sets::name_keys(plan)?;
+    let plan = pass("grouping_sets", plan, grouping_sets::name_keys)?;
 
     // Tells apart the columns of a result that differ only in their table. `clauses.slt`
-    let plan = result_names::make_unique(plan)?;
+    let plan = pass("result_names", plan, result_names::make_unique)?;
 
     // Decides what types become when they meet. `coercion.slt`, `type_pairs.rs`
-    coercion::coerce(plan)
+    pass("coercion", plan, coercion::coerce)
 }
 
 /// Adds our passes to DataFusion's analyzer.
@@ -228,7 +235,7 @@ pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     session.add_analyzer_rule(Arc::new(nested_order::NestedOrder));
     // Computes a key like `random()` once. It precedes `InheritOrder`, too. `answers.slt`
     session.add_analyzer_rule(Arc::new(random_keys::RandomKeys));
-    // Makes 0 and -0 one value in sorts. `random.rs`
+    // Makes 0 and -0 one value in sorts. `search/mod.rs`
     session.add_analyzer_rule(Arc::new(zeros::OneZero));
     // Hands the order of a subquery to calls like `first`. It follows `AggregateLookups`, which
     // adds such calls, and `OneZero`, whose sort keys it copies. `order.slt`
@@ -262,7 +269,7 @@ pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
 
         // Hides the watches from the rules that turn subqueries into joins. The simplifier before
         // those must see them, and so must the rule that moves filters. `differences.rs`,
-        // `random.rs`
+        // `search/mod.rs`
         if moves_filters {
             rules.push(Arc::new(RestoreWatches));
         }
@@ -285,67 +292,87 @@ pub(crate) async fn physical_plan(
     // Computes a `with` or a view once. It precedes all passes that would make its copies differ.
     // `shared_with.slt`
     let prepared = prepare(plan.clone())?;
-    let shared = shared_with::share_tables(prepared, &chooser, &|part| optimize(part, state))?;
+    let shared = pass("share_tables", prepared, |plan| {
+        shared_with::share_tables(plan, &chooser, &|part| optimize(part, state))
+    })?;
 
     // Drops the columns and rows of such a table that no reader wants. `shared_with.slt`
-    let optimized = shared_with::narrow_tables(optimize(shared, state)?, state)?;
+    let optimized = for_speed("narrow_tables", optimize(shared, state)?, |plan| {
+        shared_with::narrow_tables(plan, state)
+    })?;
 
     // Keeps `n > 0 and total / n > 1` from failing. `answers.slt`
-    let optimized = guards::guard_divisions(optimized, state)?;
+    let optimized = pass("guards", optimized, |plan| {
+        guards::guard_divisions(plan, state)
+    })?;
 
     // Lets a filter guard the steps before a fence. It follows `guard_divisions`, which cannot look
     // into the calls that it makes. `growth.rs`
-    let optimized = filters::pass_fences(optimized, state)?;
+    let optimized = pass("filters", optimized, |plan| {
+        filters::pass_fences(plan, state)
+    })?;
     let optimized = choose(optimized, &chooser, state)?;
 
     // Lets the conditions of a join on `or` guard each other. It follows the rules that take
     // conditions apart. `joins.slt`
-    let optimized = or_union::guard_unsplit_joins(optimized, &|condition, schema| {
-        filters::one_call(condition, schema, state)
+    let optimized = pass("guard_unsplit_joins", optimized, |plan| {
+        or_union::guard_unsplit_joins(plan, &|condition, schema| {
+            filters::one_call(condition, schema, state)
+        })
     })?;
 
     // Makes `b.day <= a.day + 30` cheap for each pair. It follows the rules that estimate such a
     // condition. `ranges.slt`
-    let optimized = day_shifts::replace_in_joins(optimized)?;
+    let optimized = for_speed("day_shifts", optimized, day_shifts::replace_in_joins)?;
 
     // Makes an overflow of a sum of decimals an error. It follows the rules that add sums.
     // `aggregates.rs`
-    let optimized = integers::check_decimal_sums(optimized)?;
+    let optimized = pass(
+        "check_decimal_sums",
+        optimized,
+        integers::check_decimal_sums,
+    )?;
 
     // The next four passes only save time for each row. They follow all rules that estimate or
     // simplify expressions, which do not know their calls. `aggregates.rs`
-    let optimized = shifted_sums::sum_once(optimized)?;
-    let optimized = ordered_lists::replace_calls(optimized)?;
-    let optimized = like_pieces::replace_in_filters(optimized)?;
-    let optimized = decimals::replace_operators(optimized)?;
+    let optimized = for_speed("shifted_sums", optimized, shifted_sums::sum_once)?;
+    let optimized = for_speed("ordered_lists", optimized, ordered_lists::replace_calls)?;
+    let optimized = for_speed("like_pieces", optimized, like_pieces::replace_in_filters)?;
+    let optimized = for_speed("decimals", optimized, decimals::replace_operators)?;
 
     // Computes the keys of a join below it, so that all workers make the same plan. It follows the
     // optimizer, which finds those keys. `corrections.slt`
-    let optimized = join_keys::project_join_keys(optimized)?;
+    let optimized = pass("join_keys", optimized, join_keys::project_join_keys)?;
 
     let planner = state.query_planner();
     let physical = planner.create_physical_plan(&optimized, state).await?;
 
     // Gives joins by inequalities an index. It follows the physical optimizer, which knows only
     // DataFusion's joins. `ranges.slt`
-    let physical = range_join::replace_nested_loops(physical, &chooser)?;
+    let physical = for_speed("replace_nested_loops", physical, |plan| {
+        range_join::replace_nested_loops(plan, &chooser)
+    })?;
 
     // Groups rows once for all sets of a `rollup` or `cube`. `groups.slt`
-    let physical = rollup_once::group_once(physical, &chooser)?;
+    let physical = for_speed("rollup_once", physical, |plan| {
+        rollup_once::group_once(plan, &chooser)
+    })?;
 
     // Computes ranks and running sums a column at a time, for speed. It follows the physical
     // optimizer, which knows only DataFusion's window operators. `shortcuts.rs`
-    running::replace_windows(physical, &optimized)
+    for_speed("running", physical, |plan| {
+        running::replace_windows(plan, &optimized)
+    })
 }
 
 /// Runs DataFusion's analyzer and optimizer over a prepared plan.
 fn optimize(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
     // Makes one call of each expression that is too high for DataFusion. It follows `coerce`,
     // which must see all of an expression. `growth.rs`
-    let bounded = formulas::add(plan, state)?;
+    let bounded = pass("formulas", plan, |plan| formulas::add(plan, state))?;
 
     // Keeps filters from growing with each projection that they pass. `growth.rs`
-    state.optimize(&fences::add(bounded)?)
+    state.optimize(&pass("fences", bounded, fences::add)?)
 }
 
 /// Applies the rules that choose by estimates. They follow the optimizer, which has moved filters
@@ -355,19 +382,29 @@ fn choose(plan: LogicalPlan, chooser: &Chooser, state: &SessionState) -> Result<
     shared_with::note_tables(&plan, chooser)?;
 
     // Finds the keys that a limit takes of a wide join first. `limits.rs`
-    let plan = keys_first::narrow_limited_joins(plan, chooser, state)?;
+    let plan = for_speed("keys_first", plan, |plan| {
+        keys_first::narrow_limited_joins(plan, chooser, state)
+    })?;
 
     // Orders inner joins. It precedes the rules that replace a join. `joins.slt`
-    let chosen = join_order::order_joins(plan, chooser)?;
+    let chosen = for_speed("join_order", plan, |plan| {
+        join_order::order_joins(plan, chooser)
+    })?;
 
     // Makes hash joins of a join on an `or` of equalities. `joins.slt`
-    let chosen = or_union::split_joins(chosen, chooser)?;
+    let chosen = for_speed("or_union", chosen, |plan| {
+        or_union::split_joins(plan, chooser)
+    })?;
 
     // Broadcasts the smaller side of a join that still has no keys. `ranges.slt`
-    let chosen = range_join::broadcast_smaller_side(chosen, chooser)?;
+    let chosen = for_speed("broadcast_smaller_side", chosen, |plan| {
+        range_join::broadcast_smaller_side(plan, chooser)
+    })?;
 
     // Counts the distinct values of many groups without a hash set for each. `groups.slt`
-    let chosen = distinct_pairs::count_pairs(chosen, chooser)?;
+    let chosen = for_speed("distinct_pairs", chosen, |plan| {
+        distinct_pairs::count_pairs(plan, chooser)
+    })?;
 
     Ok(chosen)
 }

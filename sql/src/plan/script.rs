@@ -24,6 +24,7 @@ use crate::differences::Suspects;
 use crate::plan::logical::{Logical, WrittenTable, description};
 use crate::plan::question::ProgramQuery;
 use crate::plan::session::session;
+use crate::probe;
 use crate::sink::Layout;
 use crate::source::{
     DamageLimit, Extra, PlannedTable, RewrittenTable, Settings, Table, inherit_emptiness,
@@ -162,12 +163,7 @@ impl Script {
 
     /// Returns the differences from DuckDB that its statements can meet.
     pub(crate) fn suspects(&self) -> Suspects {
-        #[cfg(test)]
-        if self
-            .statements
-            .iter()
-            .any(|parsed| parsed.statement.is_unwatched())
-        {
+        if probe::is_plain() {
             return Suspects::default();
         }
         syntax::suspects(self.statements.iter().map(|parsed| &parsed.typed))
@@ -236,6 +232,7 @@ impl Script {
         }
 
         passes::add_watches(&session, self.suspects());
+        let session = probe::session(session);
         let spellings = self.register(&session, plan_inputs, target)?;
         self.text_values.begin(&plan_inputs.tables);
         let mut script_passes = ScriptPasses::new(spellings, &self.text_values);

@@ -7,6 +7,7 @@ use datafusion::prelude::{SessionConfig, SessionContext};
 
 use crate::dialect::passes;
 use crate::functions;
+use crate::probe::threshold;
 use crate::tuning::{MemoryStrategy, Tuning};
 
 /// The rows of a batch when memory is short.
@@ -43,6 +44,8 @@ pub(crate) fn session(tuning: Tuning) -> Result<SessionContext> {
 pub(crate) fn config(tuning: Tuning) -> Result<SessionConfig> {
     let mut config = SessionConfig::new().with_target_partitions(tuning.partitions as usize);
     let options = config.options_mut();
+    let batch_rows = threshold(options.execution.batch_size.get(), 5);
+    options.execution.batch_size = ConfigNonZeroUsize::try_new(batch_rows)?;
     options.sql_parser.enable_ident_normalization = false;
     options.sql_parser.parse_float_as_decimal = true;
     options.sql_parser.collect_spans = true;

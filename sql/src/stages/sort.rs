@@ -30,6 +30,7 @@ use futures_util::{TryStreamExt, stream};
 
 use super::Plan;
 use crate::leaf::{Leaf, resumed};
+use crate::probe;
 use crate::trees::with_inputs;
 use crate::types::with_own_texts;
 
@@ -65,7 +66,9 @@ async fn sorted(sort: SortExec, task: Arc<TaskContext>) -> Result<SendableRecord
     while let Some(batch) = input.try_next().await? {
         let bytes = bytes_to_sort(&batch, &mut buffers);
         batches.push(batch);
-        if reservation.try_grow(bytes).is_err() || reservation.size() > RESERVED_BYTES_MAX {
+        if reservation.try_grow(bytes).is_err()
+            || reservation.size() > probe::threshold(RESERVED_BYTES_MAX, 8 << 10)
+        {
             let all = resumed(sort.input(), batches, input);
             return SortExec::new(sort.expr().clone(), all).execute(0, task);
         }
@@ -95,7 +98,7 @@ pub(super) fn without_large_heap(plan: Plan) -> Plan {
         return plan;
     };
     // The heap ends early if its input is partly in order.
-    if limit < LARGE_LIMIT_ROWS
+    if limit < probe::threshold(LARGE_LIMIT_ROWS, 3)
         || sort.input().output_ordering().is_some()
         || sort.expr().iter().any(is_random)
         || sort.schema().fields().is_empty()

@@ -33,6 +33,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::{Local, Node, Plan, Role};
 use crate::leaf::{Leaf, no_rows, resumed};
 use crate::plan::session::SMALL_BATCH_ROWS;
+use crate::probe::threshold;
 
 /// The fraction of a task's memory for one hash table. Its rows are copied once, and the stage may
 /// have further joins.
@@ -101,7 +102,7 @@ async fn joined(
     memory_bytes: usize,
     task: Arc<TaskContext>,
 ) -> Result<SendableRecordBatchStream> {
-    let bytes_max = memory_bytes / MEMORY_DIVISOR;
+    let bytes_max = threshold(memory_bytes / MEMORY_DIVISOR, 256);
     let mut build = join.left().execute(0, task.clone())?.fuse();
     let (mut taken, mut bytes) = (Vec::new(), 0);
     let mut buffers = RecordBatchMemoryCounter::new();

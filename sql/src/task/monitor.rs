@@ -28,6 +28,7 @@ use super::long_lists;
 use super::slow_joins::{JoinMeter, SlowJoins};
 use crate::dialect::syntax::SqlError;
 use crate::differences::DescendingKeys;
+use crate::probe;
 use crate::stages::JoinOutline;
 use crate::trees::{Plan, with_inputs};
 use crate::tuning::MemoryStrategy;
@@ -386,6 +387,7 @@ impl MonitorStream {
                 .map(RecordBatch::num_rows)
                 .sum::<usize>();
             self.rows += rows as u64;
+            probe::add_work(rows);
             if let Some(join) = polled.last().and_then(|taker| taker.join.as_ref()) {
                 join.add_input(rows, self.rows, Instant::now());
             }

@@ -12,6 +12,7 @@ use vivat_shared::threads::ScopedThread;
 
 use super::monitor::{self, Activity, Consumer};
 use crate::dialect::syntax::{self, SqlError};
+use crate::probe;
 use crate::sink::Unwritable;
 use crate::source::{Inspection, Refusal};
 
@@ -36,7 +37,9 @@ impl<'t> TaskRuntime<'t> {
     where
         't: 's,
     {
+        let probe = probe::Inherited::from_this_thread();
         let run = move || {
+            probe.enter();
             let runtime = Builder::new_current_thread().enable_time().build();
             work(&Self {
                 tokio: runtime.map_err(|error| spill_error(setting, error))?,

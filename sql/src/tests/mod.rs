@@ -11,9 +11,9 @@ mod loads;
 mod long_lists;
 mod programs;
 mod queries;
-mod random;
 mod ranges;
 mod read_back;
+pub(crate) mod search;
 mod shortcuts;
 mod sqllogic;
 mod stages;
@@ -42,6 +42,7 @@ use vivat_engine::{
 use vivat_programs::validate_parameters;
 use vivat_shared::attempt::counters::{REDUCE_INPUT_RECORDS, add_bounded};
 use vivat_shared::attempt::{Counters, InputFile};
+use vivat_shared::delta::log_entry;
 use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
 use vivat_shared::query::{PARTS, PARTS_FORMAT, QUERY, TABLES};
@@ -194,6 +195,13 @@ impl Files {
 
     fn list(&self, name: &str) -> Vec<WholeFile> {
         let path = self.dir.path().join(name);
+        if path.join("_delta_log").is_dir() && !name.is_empty() {
+            let mut log = self.list(&format!("{name}/_delta_log"));
+            let mut folder = log[0].clone();
+            folder.file = log_entry(path.to_str().unwrap(), name, folder.file.origin);
+            log.insert(0, folder);
+            return log;
+        }
         let Ok(entries) = fs::read_dir(&path) else {
             let mut file = LocalFiles::describe(&path, name).unwrap();
             file.sample = LocalFiles::sample(&fs::File::open(&path).unwrap(), file.bytes).ok();

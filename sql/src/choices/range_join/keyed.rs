@@ -25,6 +25,7 @@ use super::bounds::{BOUNDS_MAX, Condition};
 use super::keys::{NULL, Operand, Value, has_exact_keys, hashed_keys};
 use super::{ExprRef, LEFT, Plan, RIGHT, RangeJoinExec};
 use crate::choices::{Chooser, Rule};
+use crate::probe::threshold;
 use crate::trees::RewriteTree;
 
 /// A search costs as much as testing this many pairs.
@@ -116,7 +117,7 @@ pub(super) fn has_few_keys(
     let rows_per_key = if is_computed && rows <= CACHED_ROWS_MAX {
         ROWS_PER_KEY_MIN_IF_COMPUTED
     } else {
-        ROWS_PER_KEY_MIN
+        threshold(ROWS_PER_KEY_MIN, 1)
     };
 
     let columns: Vec<ExprRef> = join.on().iter().map(|(left, _)| left.clone()).collect();

@@ -24,6 +24,7 @@ use super::keyed::has_few_keys;
 use super::probe::{Chunk, EarlierMatches, Prober};
 use super::{LEFT, LOOPED_ROWS_MAX, Plan, RIGHT, RangeJoinExec};
 use crate::leaf::resumed;
+use crate::probe::threshold;
 
 pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
 
@@ -78,7 +79,7 @@ pub(super) async fn join(join: RangeJoinExec, task: Arc<TaskContext>) -> Result<
 /// Reads enough of the left side to tell whether an index is faster than the replaced join.
 async fn gains_by_index(join: &RangeJoinExec, left: &mut Side) -> Result<bool> {
     let hashed = join.replaced.downcast_ref::<HashJoinExec>();
-    while left.can_read() && (hashed.is_some() || left.rows <= LOOPED_ROWS_MAX) {
+    while left.can_read() && (hashed.is_some() || left.rows <= threshold(LOOPED_ROWS_MAX, 0)) {
         left.read().await?;
     }
     Ok(match hashed {
@@ -110,7 +111,9 @@ impl Side {
             .map(move |partition| input.execute(partition, context.clone()))
             .try_flatten();
         let bytes_max = match task.memory_pool().memory_limit() {
-            MemoryLimit::Finite(bytes) => SIDE_BYTES_MAX.min(bytes / MEMORY_DIVISOR),
+            MemoryLimit::Finite(bytes) => {
+                threshold(SIDE_BYTES_MAX, 2 << 10).min(bytes / MEMORY_DIVISOR)
+            }
             MemoryLimit::Infinite | MemoryLimit::Unknown => SIDE_BYTES_MAX,
         };
         Self {

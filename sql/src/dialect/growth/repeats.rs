@@ -9,6 +9,7 @@ use datafusion::sql::sqlparser::ast::{CteAsMaterialized, Query, Statement};
 
 use crate::dialect::syntax::rewrite::volatile::relations;
 use crate::dialect::walk::{self, VisitorMut};
+use crate::probe::threshold;
 
 /// Up to so many copies of a table are planned, so that the filters of their readers reach them.
 const COPIES_MAX: usize = 256;
@@ -38,7 +39,7 @@ impl VisitorMut for Repeats {
             if table.materialized == Some(CteAsMaterialized::Materialized) {
                 copies = 1;
             }
-            has_too_many |= copies > COPIES_MAX.max(uses);
+            has_too_many |= copies > threshold(COPIES_MAX, 2).max(uses);
             readers.push((relations(&table.query), copies));
             if uses > 1 && copies > uses {
                 repeated.push(table);

@@ -86,12 +86,6 @@ impl Statement {
         )
     }
 
-    /// Returns true if a test wants it planned without the watches of `differences`.
-    #[cfg(test)]
-    pub(crate) fn is_unwatched(&self) -> bool {
-        self.text.contains("/* unwatched */")
-    }
-
     /// Returns `None` unless it is `delete` or `optimize`.
     pub(crate) fn operation(&self) -> Option<Operation> {
         if let Kind::Upkeep(Upkeep::Rewrite(operation), _) = self.kind {

@@ -24,6 +24,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use self::keys::{GroupNumbers, Numbered};
 use crate::leaf::{Leaf, resumed};
+use crate::probe::threshold;
 use crate::trees::{Plan, with_inputs};
 use crate::types::with_own_texts;
 
@@ -100,7 +101,7 @@ impl Combiner {
             if !groups.add(&batch)? {
                 break vec![batch];
             }
-            let is_full = groups.count >= GROUPS_MAX;
+            let is_full = groups.count >= threshold(GROUPS_MAX, 3);
             let has_memory = groups.reserve().is_ok();
             if is_full && has_memory && groups.rows >= groups.count * ROWS_PER_GROUP_MIN {
                 return Ok((groups.finish()?, Some(self)));

@@ -1,0 +1,258 @@
+//! Decides whether the runs of a case show a fault.
+//!
+//! | Run | Has | Must |
+//! |---|---|---|
+//! | DuckDB | | decides, unless the query has a released difference from it |
+//! | stored | each subquery as a plain table | agree; it decides without DuckDB |
+//! | plain | only the passes that the query needs | agree |
+//! | tested | all passes, and the settings of the case | agree, with bounded work |
+//! | released | the binary in `VIVAT_RELEASED` | not answer what the tested run refuses |
+//!
+//! An error for some value, like a division by zero, depends on the rows that reach it. It is a
+//! fault only if the query answers with the rules of `choices/` off, or in the last release.
+
+use std::path::PathBuf;
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use super::case::{Case, Settings};
+use super::runs::{Run, Runner, TOO_LARGE};
+use crate::tests::ONE_TASK;
+use crate::tests::witness::{Answer, DuckDb};
+
+pub(super) const WRONG_RELEASE: &str = "the release has wrong rows";
+/// A query may do this many times the work of the dearer judge.
+const WORK_FACTOR: u64 = 100;
+/// A judge's work counts as at least this many rows.
+const WORK_MIN: u64 = 100;
+
+static VALUE_ERRORS: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new("(?i)divide by zero|overflow|cannot cast|can't cast|negative (substring|count)|too large to store|out of range")
+        .unwrap()
+});
+/// The refusals with advice that the manual describes.
+static REFUSALS: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new("needs more memory than a slot has").unwrap());
+static INTERNAL_NAMES: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"\b__[a-z]|vivat:|formula_|fence\(|Span\(|Some\(|[Ii]nternal error").unwrap()
+});
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Way {
+    Stored,
+    Plain,
+    Tested,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FaultKind {
+    WrongRows,
+    /// It has the first words of the message, without numbers and names.
+    Failure(String),
+    /// Only our rules make it fail for a value, or the last release answers.
+    NeedlessError,
+    TooMuchWork,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Fault {
+    pub(super) way: Way,
+    pub(super) kind: FaultKind,
+    pub(super) details: String,
+}
+
+/// What became of a case without a fault.
+#[derive(Default)]
+pub(super) struct Verdict {
+    pub(super) events: Vec<&'static str>,
+    /// The tested run, if a judge has confirmed its rows.
+    pub(super) confirmed: Option<Run>,
+}
+
+pub(super) struct Judges {
+    pub(super) duckdb: Option<DuckDb>,
+    pub(super) released: Option<PathBuf>,
+}
+
+impl Judges {
+    pub(super) fn judge(&mut self, case: &Case) -> Result<Verdict, Fault> {
+        let (mut runner, mut verdict) = (Runner::new(case), Verdict::default());
+        let stored = runner.stored();
+        if is_too_large(&stored) {
+            verdict.events.push("left out as too large");
+            return Ok(verdict);
+        }
+        let plain = runner.plain();
+        if is_too_large(&plain) {
+            verdict.events.push("left out as too large");
+            return Ok(verdict);
+        }
+        let decided = self.ask_duckdb(case, &runner);
+        verdict.events.push(match &decided {
+            Some(Ok(_)) => "DuckDB answers",
+            Some(Err(_)) => "DuckDB fails",
+            None => "DuckDB is not asked",
+        });
+        let answers = decided.iter().chain([&stored.answer, &plain.answer]);
+        let expected = answers.flatten().next();
+
+        let tested = runner.tested(&case.settings, work_max(case, [&stored, &plain]));
+        for (way, run) in [
+            (Way::Tested, &tested),
+            (Way::Plain, &plain),
+            (Way::Stored, &stored),
+        ] {
+            check(case, way, &run.answer, expected)?;
+        }
+        if let Some(binary) = &self.released {
+            let released = runner.in_release(binary);
+            let is_right =
+                released.is_ok() && check(case, Way::Tested, &released, expected).is_ok();
+            verdict.events.push(match &released {
+                Ok(_) if is_right => "the release agrees",
+                Ok(_) => WRONG_RELEASE,
+                Err(_) => "the release fails",
+            });
+            if is_right
+                && tested.answer.is_err()
+                && let Err(message) = runner.tested(&Settings::default(), u64::MAX).answer
+            {
+                return Err(needless_error("the last release answers", &message));
+            }
+        }
+
+        match (&tested.answer, expected) {
+            (Err(message), _) if REFUSALS.is_match(message) => verdict.events.push("refused"),
+            (Err(message), _) => {
+                check_value_error(case, &mut runner, message)?;
+                verdict.events.push("fails for a value");
+            }
+            (Ok(_), None) => verdict.events.push("no judge answers"),
+            (Ok(rows), Some(_)) => {
+                verdict.events.push("confirmed");
+                verdict
+                    .events
+                    .extend((!rows.is_empty()).then_some("has rows"));
+                verdict
+                    .events
+                    .extend((tested.stages > 1).then_some("has stages"));
+                verdict.confirmed = Some(tested);
+            }
+        }
+        Ok(verdict)
+    }
+
+    /// Returns the fault of a case if it is of the same kind as a known one. It runs only what it
+    /// needs for that.
+    pub(super) fn repeat(&mut self, case: &Case, known: &Fault) -> Option<Fault> {
+        let mut runner = Runner::new(case);
+        let decided = self.ask_duckdb(case, &runner);
+        let fault = match (&known.kind, &decided) {
+            (FaultKind::WrongRows | FaultKind::Failure(_), Some(Ok(expected))) => {
+                let run = match known.way {
+                    Way::Stored => runner.stored(),
+                    Way::Plain => runner.plain(),
+                    Way::Tested => runner.tested(&case.settings, 1_000_000),
+                };
+                check(case, known.way, &run.answer, Some(expected)).err()
+            }
+            // The smaller query names a table or a column that it no longer has.
+            (_, Some(Err(message))) if message.starts_with("Catalog Error") => None,
+            _ => self.judge(case).err(),
+        };
+        fault.filter(|fault| fault.kind == known.kind && fault.way == known.way)
+    }
+
+    fn ask_duckdb(&mut self, case: &Case, runner: &Runner<'_>) -> Option<Answer> {
+        if case.statement.has_feature("differs") {
+            return None;
+        }
+        Some(runner.in_duckdb(self.duckdb.as_mut()?))
+    }
+}
+
+fn is_too_large(run: &Run) -> bool {
+    run.answer.as_ref().is_err_and(|error| error == TOO_LARGE)
+}
+
+fn work_max(case: &Case, judges: [&Run; 2]) -> u64 {
+    // A judge that has failed has not done all of its work.
+    if judges.iter().any(|judge| judge.answer.is_err()) {
+        return u64::MAX;
+    }
+    // Each task may repeat the work on a broadcast.
+    let tasks = match case.settings.split_bytes {
+        ONE_TASK => 1,
+        _ => u64::from(case.settings.slots),
+    };
+    WORK_FACTOR * tasks * judges[0].work.max(judges[1].work).max(WORK_MIN)
+}
+
+fn check(
+    case: &Case,
+    way: Way,
+    answer: &Answer,
+    expected: Option<&Vec<String>>,
+) -> Result<(), Fault> {
+    let fault = |kind, details| Err(Fault { way, kind, details });
+    match (answer, expected) {
+        (Err(message), _) if message == TOO_LARGE => fault(FaultKind::TooMuchWork, String::new()),
+        (Err(message), _) => {
+            let is_expected = VALUE_ERRORS.is_match(message) || REFUSALS.is_match(message);
+            if is_expected && !INTERNAL_NAMES.is_match(message) {
+                return Ok(());
+            }
+            fault(FaultKind::Failure(first_words(message)), message.clone())
+        }
+        (Ok(rows), Some(expected)) => match first_difference(case, rows, expected) {
+            Some(difference) => fault(FaultKind::WrongRows, difference),
+            None => Ok(()),
+        },
+        (Ok(_), None) => Ok(()),
+    }
+}
+
+fn check_value_error(case: &Case, runner: &mut Runner<'_>, message: &str) -> Result<(), Fault> {
+    let without_rules = Settings {
+        rules: "all=off".to_owned(),
+        ..case.settings.clone()
+    };
+    match runner.tested(&without_rules, u64::MAX).answer {
+        // A join does not read its second side if the first has no rows.
+        Ok(rows) if !rows.is_empty() => Err(needless_error("it answers with all=off", message)),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+fn needless_error(reason: &str, message: &str) -> Fault {
+    Fault {
+        way: Way::Tested,
+        kind: FaultKind::NeedlessError,
+        details: format!("{reason}, but: {message}"),
+    }
+}
+
+fn first_words(message: &str) -> String {
+    let words = message.split_whitespace();
+    let words = words.filter(|word| word.len() > 2 && word.chars().all(char::is_alphabetic));
+    let words = words.filter(|word| !["line", "column", "select", "from"].contains(word));
+    Vec::from_iter(words.take(4)).join(" ")
+}
+
+fn first_difference(case: &Case, found: &[String], expected: &[String]) -> Option<String> {
+    let (mut found, mut expected) = (found.to_vec(), expected.to_vec());
+    if !case.is_ordered() {
+        found.sort();
+        expected.sort();
+    }
+    let rows = found.len().max(expected.len());
+    let row = (0..rows).find(|row| found.get(*row) != expected.get(*row))?;
+    Some(format!(
+        "row {row} of {} is {:?}; the judge has {:?} of {}",
+        found.len(),
+        found.get(row),
+        expected.get(row),
+        expected.len()
+    ))
+}
