@@ -10,7 +10,7 @@ use datafusion::logical_expr::{
 };
 
 /// The usual functions in the conditions of joins. No value makes them fail, short of an overflow.
-const TOTAL_FUNCTIONS: [&str; 28] = [
+const TOTAL_FUNCTIONS: [&str; 26] = [
     "abs",
     "btrim",
     "ceil",
@@ -35,9 +35,7 @@ const TOTAL_FUNCTIONS: [&str; 28] = [
     "right",
     "round",
     "rtrim",
-    "split_part",
     "starts_with",
-    "substr",
     "upper",
 ];
 
@@ -52,6 +50,10 @@ pub(crate) fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
                 ) && binary.right.any_column_refs()
             }
             Expr::Cast(cast) => !is_widening(&cast.expr.get_type(schema)?, cast.field.data_type()),
+            // These refuse a negative count, and the position 0.
+            Expr::ScalarFunction(call) if matches!(call.name(), "split_part" | "substr") => {
+                call.args.get(2).is_some_and(Expr::any_column_refs)
+            }
             Expr::ScalarFunction(call) => !TOTAL_FUNCTIONS.contains(&call.name()),
             Expr::HigherOrderFunction(_) | Expr::SimilarTo(_) => true,
             _ => false,
@@ -165,18 +167,20 @@ fn first_true(tests: impl Iterator<Item = Result<Expr>>, result: bool) -> Result
 
 /// Returns true if an operator, or one below it, computes a column that may fail.
 pub(crate) fn has_failing_column(plan: &LogicalPlan) -> bool {
-    let columns: &[Expr] = match plan {
-        LogicalPlan::Projection(projection) => &projection.expr,
-        LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
-        LogicalPlan::Window(window) => &window.window_expr,
-        _ => &[],
+    computes_failing_column(plan) || plan.inputs().into_iter().any(has_failing_column)
+}
+
+/// Returns true if this one operator does.
+pub(super) fn computes_failing_column(plan: &LogicalPlan) -> bool {
+    let input = match plan {
+        LogicalPlan::Projection(projection) => &projection.input,
+        LogicalPlan::Aggregate(aggregate) => &aggregate.input,
+        LogicalPlan::Window(window) => &window.input,
+        _ => return false,
     };
-    plan.inputs().into_iter().any(|input| {
-        columns
-            .iter()
-            .any(|column| may_fail(column, input.schema()))
-            || has_failing_column(input)
-    })
+    plan.expressions()
+        .iter()
+        .any(|column| may_fail(column, input.schema()))
 }
 
 fn is_widening(from: &DataType, to: &DataType) -> bool {

@@ -21,10 +21,12 @@ use std::sync::Arc;
 use datafusion::common::{DFSchemaRef, Result};
 use datafusion::execution::{FunctionRegistry, SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::optimizer::eliminate_join::EliminateJoin;
 use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::simplify_expressions::SimplifyExpressions;
 use datafusion::optimizer::{Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
 use datafusion::physical_optimizer::join_selection::JoinSelection;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::ExecutionPlan;
@@ -35,6 +37,8 @@ use datafusion::sql::sqlparser::tokenizer::Location;
 use futures_util::FutureExt;
 
 use super::growth::{fences, filters, formulas, pins, repeats};
+use super::rules::join_orders::JoinOrders;
+use super::rules::unique_keys::{self, ForgetKeys, SoundRelations};
 use super::rules::{
     correlated_in, day_shifts, decimals, distinct_keys, durations, extremes, grouping_sets, guards,
     inherited_order, integers, join_keys, joins, lateral, like_pieces, logarithms, lookups,
@@ -81,6 +85,7 @@ pub(super) fn rewrite_syntax(
 pub(crate) struct ScriptPasses<'s> {
     pub(crate) spellings: Spellings,
     volatile: VolatileTables,
+    views: repeats::Views,
     text_values: &'s TextValues,
 }
 
@@ -89,6 +94,7 @@ impl<'s> ScriptPasses<'s> {
         Self {
             spellings,
             volatile: VolatileTables::default(),
+            views: repeats::Views::default(),
             text_values,
         }
     }
@@ -110,8 +116,14 @@ impl<'s> ScriptPasses<'s> {
             self.volatile.materialize(tree)
         });
 
-        // Does the same if the copies of a table would multiply. `growth.rs`
+        // Does the same if the copies of a table or a view would multiply. `growth.rs`
+        in_place("views", &mut tree, |tree| self.views.define_in(tree));
         in_place("repeats", &mut tree, repeats::materialize);
+
+        // Keeps the ties of a window's order in its frame. `inferences.slt`
+        in_place("state_frames", &mut tree, |tree| {
+            walk::for_each_expr(tree, unique_keys::state_frame)
+        });
 
         // Rewrites `using`, `order by all`, `summarize`, and names that both a column and an item
         // of `select` have. `corrections.slt`, `order.slt`
@@ -177,6 +189,8 @@ pub(crate) fn add_planners(builder: SessionStateBuilder) -> SessionStateBuilder 
         // Plans operators and calls by the types of their operands, like `//` or the difference
         // of two ranks. `corrections.slt`, `coercion.slt`
         .with_expr_planners(vec![Arc::new(operands::OperandTypes)])
+        // Keeps a wrong key of a subquery from adding columns to `group by`. `inferences.slt`
+        .with_relation_planners(vec![Arc::new(SoundRelations::default())])
         // Gives `timestamptz` a zone. `corrections.slt`
         .with_type_planner(Arc::new(times::ZonedTimestamps))
 }
@@ -264,6 +278,15 @@ pub(crate) fn add_watches(session: &SessionContext, suspects: Suspects) {
 pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     let mut rules: Vec<Arc<dyn OptimizerRule + Send + Sync>> = Vec::new();
     for rule in Optimizer::new().rules {
+        // The rule that makes semi joins runs in `choose`, when the joins have their order.
+        // `inferences.slt`
+        if rule.name() == EliminateJoin::new().name() {
+            continue;
+        }
+        // Keeps rules from dropping keys of sorts and groups. `inferences.slt`
+        if ForgetKeys::READERS.contains(&rule.name()) {
+            rules.push(Arc::new(ForgetKeys));
+        }
         let is_simplifier = rule.name() == SimplifyExpressions::new().name();
         let moves_filters = rule.name() == PushDownFilter::new().name();
 
@@ -391,6 +414,13 @@ fn choose(plan: LogicalPlan, chooser: &Chooser, state: &SessionState) -> Result<
         join_order::order_joins(plan, chooser)
     })?;
 
+    // Makes a semi join of an inner one whose repeated rows vanish, as below `distinct`. Earlier,
+    // it would keep those joins from moving. `inferences.slt`
+    let semi_joins = Optimizer::with_rules(vec![Arc::new(ForgetKeys), Arc::new(EliminateJoin)]);
+    let chosen = for_speed("eliminate_join", chosen, |plan| {
+        semi_joins.optimize(plan, state, |_, _| {})
+    })?;
+
     // Makes hash joins of a join on an `or` of equalities. `joins.slt`
     let chosen = for_speed("or_union", chosen, |plan| {
         or_union::split_joins(plan, chooser)
@@ -411,17 +441,20 @@ fn choose(plan: LogicalPlan, chooser: &Chooser, state: &SessionState) -> Result<
 
 /// Returns DataFusion's rules for physical plans, with ours among them.
 pub(crate) fn physical_rules(tuning: Tuning) -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
-    let mut rules = PhysicalOptimizer::new().rules;
-
-    // Shuffles both sides of a join whose broadcast would be wrong or slow across tasks. It
-    // follows the rule that chooses broadcasts, and precedes those that add the shuffles.
-    // `stages.rs`, `wide.rs`
-    let selection = JoinSelection::new();
-    let position = rules
-        .iter()
-        .position(|rule| rule.name() == selection.name())
-        .map_or(0, |position| position + 1);
-    rules.insert(position, Arc::new(joins::HashInstead(tuning)));
+    let mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> = Vec::new();
+    for rule in PhysicalOptimizer::new().rules {
+        if rule.name() == JoinSelection::new().name() {
+            // Shuffles both sides of a join whose broadcast would be wrong or slow across tasks. It
+            // follows the rule that chooses broadcasts, and precedes those that add the shuffles.
+            // `stages.rs`, `wide.rs`
+            rules.extend([rule, Arc::new(joins::HashInstead(tuning))]);
+        } else if rule.name() == EnsureRequirements::new().name() {
+            // Keeps the sorts above a join of two sorted inputs. `inferences.slt`
+            rules.extend([Arc::new(JoinOrders::Hide), rule, Arc::new(JoinOrders::Show)]);
+        } else {
+            rules.push(rule);
+        }
+    }
 
     // Sorts a union again whose order DataFusion has lost. `answers.slt`
     rules.push(Arc::new(lost_orders::RestoreOrders));

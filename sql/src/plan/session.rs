@@ -68,6 +68,10 @@ pub(crate) fn config(tuning: Tuning) -> Result<SessionConfig> {
     optimizer.enable_sort_pushdown = false;
     // An aggregate must read all its input, or types from a sample would go unchecked.
     optimizer.enable_distinct_aggregation_soft_limit = false;
+    // Moving the fields of structs towards their scans mixes up columns of the same name.
+    optimizer.enable_leaf_expression_pushdown = false;
+    // Its heap of groups takes NaN for better than any number.
+    optimizer.enable_topk_aggregation = false;
     optimizer.expand_views_at_output = true;
     let broadcast_bytes = usize::try_from(tuning.broadcast_bytes).unwrap_or(usize::MAX);
     optimizer.hash_join_single_partition_threshold = broadcast_bytes;

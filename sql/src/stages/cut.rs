@@ -35,7 +35,12 @@ const BROADCAST_PARTS_MAX: usize = 16;
 /// The size that is assumed for a row of a result.
 const ROW_BYTES: u64 = 256;
 /// The operators that look at one row at a time.
-const ROW_BY_ROW: [&str; 3] = ["CooperativeExec", "FilterExec", "ProjectionExec"];
+const ROW_BY_ROW: [&str; 4] = [
+    "CooperativeExec",
+    "FilterExec",
+    "ProjectionExec",
+    "UnorderedExec",
+];
 /// The other operators whose partitions share nothing.
 const BY_PARTITION: [&str; 14] = [
     "AggregateExec",

@@ -232,6 +232,30 @@ fn steps_that_join_the_last_with_itself_read_their_table_once() {
 }
 
 #[test]
+fn views_that_join_the_last_with_itself_read_their_table_once() {
+    let views = (1..=20).map(|number| {
+        let before = number - 1;
+        format!(
+            "create view s{number} (id, v) as \
+             select id, a.v + b.v from s{before} a join s{before} b using (id);"
+        )
+    });
+    let views = format!(
+        "create view s0 as from 't.csv'; {}",
+        String::from_iter(views)
+    );
+    let files = table();
+    let query = "with own as (from s20) select v, V + 1 from own where id = 2";
+    let expected = format!("v,V + 1|{},{}", 7 << 20, (7 << 20) + 1);
+    assert_eq!(
+        files.answer(ONE_TASK, &format!("{views} {query}")),
+        expected
+    );
+    let plan = files.answer(ONE_TASK, &format!("{views} explain {query}"));
+    assert!(plan.contains("s0 once for 2 uses"), "{plan}");
+}
+
+#[test]
 fn formula_keeps_overflows_remarks_and_names() {
     let (files, ones) = (table(), " + 1".repeat(40));
     let overflow = format!("select v + 9223372036854775300{ones} from 't.csv'");

@@ -20,16 +20,6 @@ const TIE_COLUMN: &str = "vivat:tie";
 /// Some tables of a graph, with a bit for each.
 pub(super) type TableSet = u64;
 
-/// Whether repeated rows can change the answer.
-///
-/// Where they vanish, as below `distinct`, DataFusion has made semi joins of some inner ones. Those
-/// may become inner joins again, or the written order would decide which tables can move.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Duplicates {
-    Count,
-    Vanish,
-}
-
 /// One side of an equality.
 #[derive(Debug, PartialEq)]
 pub(super) struct Key {
@@ -50,7 +40,6 @@ pub(super) struct Condition {
 #[derive(Debug)]
 pub(super) struct WrittenJoin {
     pub(super) sides: [TableSet; 2],
-    pub(super) join_type: JoinType,
     pub(super) has_keys: bool,
 }
 
@@ -75,24 +64,24 @@ struct Subtree {
 
 impl JoinGraph {
     /// Returns `None` unless the plan joins three or more tables that may change their order.
-    pub(super) fn from_plan(plan: &LogicalPlan, duplicates: Duplicates) -> Result<Option<Self>> {
+    pub(super) fn from_plan(plan: &LogicalPlan) -> Result<Option<Self>> {
         let mut graph = Self::default();
-        if !leads_to_join(plan, duplicates) {
+        if !leads_to_join(plan) {
             return Ok(None);
         }
-        let Some(all) = graph.add(plan, duplicates)? else {
+        let Some(all) = graph.add(plan)? else {
             return Ok(None);
         };
         graph.output = all.columns;
         Ok((graph.tables.len() > 2).then_some(graph))
     }
 
-    fn add(&mut self, plan: &LogicalPlan, duplicates: Duplicates) -> Result<Option<Subtree>> {
+    fn add(&mut self, plan: &LogicalPlan) -> Result<Option<Subtree>> {
         match plan {
-            _ if !leads_to_join(plan, duplicates) => self.add_table(plan),
-            LogicalPlan::Join(join) => self.add_join(join, duplicates),
+            _ if !leads_to_join(plan) => self.add_table(plan),
+            LogicalPlan::Join(join) => self.add_join(join),
             LogicalPlan::Projection(projection) => {
-                let Some(input) = self.add(&projection.input, duplicates)? else {
+                let Some(input) = self.add(&projection.input)? else {
                     return Ok(None);
                 };
                 let schema = projection.input.schema();
@@ -107,7 +96,7 @@ impl JoinGraph {
                     columns,
                 }))
             }
-            _ => self.add(plan.inputs()[0], duplicates),
+            _ => self.add(plan.inputs()[0]),
         }
     }
 
@@ -143,11 +132,11 @@ impl JoinGraph {
         }))
     }
 
-    fn add_join(&mut self, join: &Join, duplicates: Duplicates) -> Result<Option<Subtree>> {
-        let Some(left) = self.add(&join.left, duplicates)? else {
+    fn add_join(&mut self, join: &Join) -> Result<Option<Subtree>> {
+        let Some(left) = self.add(&join.left)? else {
             return Ok(None);
         };
-        let Some(right) = self.add(&join.right, duplicates)? else {
+        let Some(right) = self.add(&join.right)? else {
             return Ok(None);
         };
         for (left_key, right_key) in &join.on {
@@ -182,15 +171,12 @@ impl JoinGraph {
 
         self.written.push(WrittenJoin {
             sides: [left.tables, right.tables],
-            join_type: join.join_type,
             has_keys: !join.on.is_empty(),
         });
-        let columns = match join.join_type {
-            JoinType::LeftSemi => left.columns,
-            JoinType::RightSemi => right.columns,
-            _ => both,
-        };
-        Ok(Some(Subtree { tables, columns }))
+        Ok(Some(Subtree {
+            tables,
+            columns: both,
+        }))
     }
 
     /// Returns `None` unless the expression needs exactly one table.
@@ -243,29 +229,24 @@ impl Condition {
 }
 
 /// Returns true if an operator is a join that may move, or only passes on the columns of one.
-pub(super) fn leads_to_join(plan: &LogicalPlan, duplicates: Duplicates) -> bool {
+pub(super) fn leads_to_join(plan: &LogicalPlan) -> bool {
     match plan {
-        LogicalPlan::Join(join) => may_move(join, duplicates),
-        LogicalPlan::SubqueryAlias(alias) => leads_to_join(&alias.input, duplicates),
+        LogicalPlan::Join(join) => may_move(join),
+        LogicalPlan::SubqueryAlias(alias) => leads_to_join(&alias.input),
         LogicalPlan::Projection(projection) => {
             projection
                 .expr
                 .iter()
                 .all(|expr| plain_column(expr).is_some())
-                && leads_to_join(&projection.input, duplicates)
+                && leads_to_join(&projection.input)
         }
         _ => false,
     }
 }
 
-fn may_move(join: &Join, duplicates: Duplicates) -> bool {
-    let is_inner = match join.join_type {
-        JoinType::Inner => true,
-        JoinType::LeftSemi | JoinType::RightSemi => duplicates == Duplicates::Vanish,
-        _ => false,
-    };
+fn may_move(join: &Join) -> bool {
     // An earlier join may remove the rows for which a key fails.
-    is_inner
+    join.join_type == JoinType::Inner
         && join.null_equality == NullEquality::NullEqualsNothing
         && !join.filter.as_ref().is_some_and(Expr::is_volatile)
         && join.on.iter().all(|(left, right)| {

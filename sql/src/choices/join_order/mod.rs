@@ -17,10 +17,10 @@ mod search;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::LogicalPlan;
 use vivat_shared::shown::thousands;
 
-use self::graph::{Duplicates, JoinGraph};
+use self::graph::JoinGraph;
 use self::search::{CostModel, Order};
 use super::{Chooser, Rule, label};
 use crate::trees::RewriteTree;
@@ -35,82 +35,43 @@ pub(crate) fn order_joins(plan: LogicalPlan, chooser: &Chooser) -> Result<Logica
     if !chooser.is_on(Rule::JoinOrder) {
         return Ok(plan);
     }
-    Ok(rewrite(plan, Duplicates::Count, chooser)?.data)
+    Ok(rewrite(plan, chooser)?.data)
 }
 
-fn rewrite(
-    plan: LogicalPlan,
-    duplicates: Duplicates,
-    chooser: &Chooser,
-) -> Result<Transformed<LogicalPlan>> {
+fn rewrite(plan: LogicalPlan, chooser: &Chooser) -> Result<Transformed<LogicalPlan>> {
     if matches!(plan, LogicalPlan::RecursiveQuery(_)) {
         return Ok(Transformed::no(plan));
     }
-    let Some(mut graph) = JoinGraph::from_plan(&plan, duplicates)? else {
-        let below = duplicates_below(&plan, duplicates);
+    let Some(mut graph) = JoinGraph::from_plan(&plan)? else {
         return rewrite_subqueries(plan, chooser)?
-            .transform_data(|plan| plan.rewrite_children(|input| rewrite(input, below, chooser)));
+            .transform_data(|plan| plan.rewrite_children(|input| rewrite(input, chooser)));
     };
 
     let model = CostModel::new(&graph, chooser)?;
     let (written, best) = (model.written_cost(), model.best_order());
     let gains = written.saturating_sub(best.cost) >= SAVED_ROWS_MIN.max(written / GAIN_DIVISOR);
     if !chooser.accepts(Rule::JoinOrder, gains) {
-        return rewrite_tables(plan, duplicates, chooser);
+        return rewrite_tables(plan, chooser);
     }
 
     note(&graph, &best, chooser);
     for table in &mut graph.tables {
-        *table = rewrite(std::mem::take(table), duplicates, chooser)?.data;
+        *table = rewrite(std::mem::take(table), chooser)?.data;
     }
     build::join_in_order(&graph, &best, plan.schema()).map(Transformed::yes)
 }
 
 /// Keeps the joins of one graph as they are written, and goes on below them.
-fn rewrite_tables(
-    plan: LogicalPlan,
-    duplicates: Duplicates,
-    chooser: &Chooser,
-) -> Result<Transformed<LogicalPlan>> {
-    if !graph::leads_to_join(&plan, duplicates) {
-        return rewrite(plan, duplicates, chooser);
+fn rewrite_tables(plan: LogicalPlan, chooser: &Chooser) -> Result<Transformed<LogicalPlan>> {
+    if !graph::leads_to_join(&plan) {
+        return rewrite(plan, chooser);
     }
-    rewrite_subqueries(plan, chooser)?.transform_data(|plan| {
-        plan.rewrite_children(|input| rewrite_tables(input, duplicates, chooser))
-    })
+    rewrite_subqueries(plan, chooser)?
+        .transform_data(|plan| plan.rewrite_children(|input| rewrite_tables(input, chooser)))
 }
 
 fn rewrite_subqueries(plan: LogicalPlan, chooser: &Chooser) -> Result<Transformed<LogicalPlan>> {
-    plan.map_subqueries(|subquery| rewrite(subquery, Duplicates::Count, chooser))
-}
-
-/// Returns whether repeated rows in the input of an operator can change the answer.
-fn duplicates_below(plan: &LogicalPlan, above: Duplicates) -> Duplicates {
-    let below = match plan {
-        LogicalPlan::Aggregate(aggregate) if aggregate.aggr_expr.iter().all(ignores_duplicates) => {
-            Duplicates::Vanish
-        }
-        LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) => {
-            above
-        }
-        _ => Duplicates::Count,
-    };
-    if below == Duplicates::Vanish && plan.expressions().iter().any(Expr::is_volatile) {
-        return Duplicates::Count;
-    }
-    below
-}
-
-fn ignores_duplicates(call: &Expr) -> bool {
-    match call {
-        Expr::Alias(alias) => ignores_duplicates(&alias.expr),
-        Expr::AggregateFunction(call) => match call.func.name() {
-            "min" | "max" | "bool_and" | "bool_or" | "approx_distinct" => true,
-            "count" | "sum" => call.params.distinct,
-            _ => false,
-        },
-        _ => false,
-    }
+    plan.map_subqueries(|subquery| rewrite(subquery, chooser))
 }
 
 /// Lists the tables in their order, each with the rows after its join.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use datafusion::common::{DFSchema, JoinType, Result};
+use datafusion::common::{DFSchema, Result};
 
 use super::graph::{JoinGraph, TableSet};
 use crate::choices::estimate::whole;
@@ -144,25 +144,15 @@ impl<'g> CostModel<'g> {
 
     /// Returns the cost of the joins as the query has them.
     pub(super) fn written_cost(&self) -> u64 {
-        // A semi join has fewer rows than the inner join of its tables, and so have those above.
-        let mut kept_shares = BTreeMap::<TableSet, f64>::new();
         let mut cost = self.reading_cost();
         for join in &self.graph.written {
-            let shares = join
-                .sides
-                .map(|side| kept_shares.get(&side).copied().unwrap_or(1.0));
-            let [left, right] =
-                [0, 1].map(|side| self.join_all(join.sides[side]).rows * shares[side]);
-            let tables = join.sides[0] | join.sides[1];
-            let inner = self.join_all(tables);
-            let pairs = inner.rows * shares[0] * shares[1];
-            let rows = match join.join_type {
-                JoinType::LeftSemi => pairs.min(left),
-                JoinType::RightSemi => pairs.min(right),
-                _ => pairs,
+            let [left, right] = join.sides.map(|side| self.join_all(side).rows);
+            let inner = self.join_all(join.sides[0] | join.sides[1]);
+            let work = if join.has_keys {
+                inner.rows
+            } else {
+                left * right
             };
-            kept_shares.insert(tables, (rows / inner.rows).min(1.0));
-            let work = if join.has_keys { rows } else { left * right };
             cost = cost.saturating_add(whole(work * self.key_filter_share(&inner)));
         }
         cost

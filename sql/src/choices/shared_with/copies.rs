@@ -21,6 +21,8 @@ pub(super) struct Copies {
     /// How many have such a filter, or keys that would reach those scans.
     pub(super) selective: usize,
     pub(super) count: usize,
+    /// Some reader's condition may drop the rows for which a column of its copy would fail.
+    pub(super) may_be_guarded: bool,
 }
 
 /// The columns of a plan of which its reader wants only some values.
@@ -28,6 +30,8 @@ pub(super) struct Copies {
 struct Selection {
     by_constants: FilteredColumns,
     by_keys: FilteredColumns,
+    /// All that any condition names. The optimizer derives further filters from such conditions.
+    tested: FilteredColumns,
 }
 
 /// Returns the repeated parts that group, join or pick among ties, the largest first.
@@ -199,7 +203,9 @@ impl Search {
             let mut below = Selection {
                 by_constants: filters::passed_on(plan, &selection.by_constants, input),
                 by_keys: filters::passed_on(plan, &selection.by_keys, input),
+                tested: filters::passed_on(plan, &selection.tested, input),
             };
+            below.tested.extend(filters::tested(plan, input));
             below.by_constants.extend(filters::own(plan, input));
             let below = self.visit(input, name, &below)?;
             subtree.operators += below.operators;
@@ -210,6 +216,7 @@ impl Search {
         plan.apply_subqueries(|subquery| {
             let below = Selection {
                 by_keys: filters::looked_up(plan, subquery),
+                tested: FilteredColumns::from([0]),
                 ..Selection::default()
             };
             let below = self.visit(subquery, name, &below)?;
@@ -239,10 +246,12 @@ impl Search {
         };
         let filtered = if is_filtered { count } else { 0 };
         let selective = if is_selective { count } else { 0 };
+        let may_be_guarded = filters::reach_failing_column(plan, &selection.tested);
         let known = self.by_size.entry(subtree.operators).or_default();
         match known.iter_mut().find(|copies| is_copy(plan, &copies.plan)) {
             Some(copies) => {
                 copies.count += count;
+                copies.may_be_guarded |= may_be_guarded;
                 copies.filtered += filtered;
                 copies.selective += selective;
             }
@@ -253,6 +262,7 @@ impl Search {
                 filtered,
                 selective,
                 count,
+                may_be_guarded,
             }),
         }
     }

@@ -1,4 +1,5 @@
-//! Foresees how far the optimizer will move filters. A wrong guess costs only time.
+//! Foresees how far the optimizer will move filters. A wrong guess costs only time, but [`tested`]
+//! must miss no column: a shared table could then fail for rows that its readers drop.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +7,8 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+
+use crate::choices::expressions::computes_failing_column;
 
 /// The positions of a plan's columns that a condition above it compares with constants.
 pub(super) type FilteredColumns = BTreeSet<usize>;
@@ -43,6 +46,14 @@ pub(super) fn own(plan: &LogicalPlan, input: &LogicalPlan) -> FilteredColumns {
         .filter(|part| !matches!(part, Expr::IsNotNull(_)))
         .filter_map(only_column);
     positions(columns, input)
+}
+
+/// Returns the columns of an input that a filter or a join names in any way.
+pub(super) fn tested(plan: &LogicalPlan, input: &LogicalPlan) -> FilteredColumns {
+    if !matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Join(_)) {
+        return FilteredColumns::new();
+    }
+    positions(plan.expressions().iter().flat_map(Expr::column_refs), input)
 }
 
 /// Returns the column of a subquery, if the operator looks up only filtered rows in it, as in
@@ -102,6 +113,14 @@ pub(super) fn reach_scan(plan: &LogicalPlan, filtered: &FilteredColumns) -> bool
         || inputs
             .iter()
             .any(|input| reach_scan(input, &passed_on(plan, filtered, input)))
+}
+
+/// Returns true if a filter of these columns would run before some column that may fail.
+pub(super) fn reach_failing_column(plan: &LogicalPlan, filtered: &FilteredColumns) -> bool {
+    plan.inputs().into_iter().any(|input| {
+        let below = passed_on(plan, filtered, input);
+        !below.is_empty() && (computes_failing_column(plan) || reach_failing_column(input, &below))
+    })
 }
 
 fn passes_windows(plan: &LogicalPlan, column: &Column) -> bool {

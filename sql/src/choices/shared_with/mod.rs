@@ -32,7 +32,6 @@ use datafusion::logical_expr::{
 use self::copies::{Copies, is_copy};
 pub(crate) use self::narrow::narrow_tables;
 pub(crate) use self::subqueries::SubqueriesInTurn;
-use super::expressions::has_failing_column;
 use super::{Chooser, Rule};
 use crate::trees::RewritePlan;
 
@@ -76,7 +75,7 @@ pub(crate) fn share_tables(
 fn saves_work(copies: &Copies, chooser: &Chooser, optimize: Optimize<'_>) -> bool {
     // One reader without a filter needs all rows anyway. But it may not need a column that fails
     // in the rows that another reader drops.
-    if copies.filtered == copies.count || copies.filtered > 0 && has_failing_column(&copies.plan) {
+    if copies.filtered == copies.count || copies.may_be_guarded {
         return false;
     }
     let read_rows = read_rows(&copies.plan, chooser);
@@ -146,6 +145,12 @@ fn share(plan: LogicalPlan, copies: &Copies) -> Result<LogicalPlan> {
     if body.max_rows().is_some_and(|rows| rows <= 1) {
         scan = LogicalPlanBuilder::new(scan).limit(0, Some(1))?.build()?;
     }
+
+    // The subquery of `in` needs a list of its columns.
+    let scan = LogicalPlan::Projection(Projection::new_from_schema(
+        scan.into(),
+        body.schema().clone(),
+    ));
 
     let replaced = replace_copies(plan, &copies.plan, &scan)?;
 

@@ -54,6 +54,10 @@ pub(in crate::dialect) fn add(plan: LogicalPlan, state: &SessionState) -> Result
         };
         operator.rewrite_expressions(|expr| match expr {
             Expr::GroupingSet(_) => expr.rewrite_children(&mut rewrite),
+            // Its arguments must stay equal to the keys, with their names.
+            Expr::AggregateFunction(ref call) if call.func.name() == "grouping" => {
+                expr.rewrite_children(&mut rewrite)
+            }
             other => rewrite(other),
         })
     });

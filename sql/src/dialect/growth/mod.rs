@@ -34,6 +34,8 @@ const INLINED_NODES_MAX: usize = 256;
 fn weight(expr: &Expr) -> usize {
     match expr {
         Expr::Alias(_) | Expr::Column(_) | Expr::Literal(..) => 0,
+        // The two copies of `random()` would have different values, and a formula makes no copy.
+        Expr::Between(range) if range.expr.is_volatile() => HEIGHT_MAX,
         Expr::Case(_) | Expr::Between(_) | Expr::InList(_) => BRANCH_WEIGHT,
         Expr::ScalarFunction(call) if call.func.short_circuits() => BRANCH_WEIGHT,
         _ => 1,

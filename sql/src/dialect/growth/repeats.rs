@@ -1,12 +1,13 @@
-//! Materializes the steps of a `with` whose copies multiply.
+//! Materializes the steps of a `with`, or of a chain of views, whose copies multiply.
 //!
 //! DataFusion puts a copy of a table's plan at each use. If each step joins the one before it with
 //! itself, the plan doubles with each step.
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{CteAsMaterialized, Query, Statement};
+use datafusion::sql::sqlparser::ast::{Cte, CteAsMaterialized, Query, Statement};
 
+use crate::dialect::syntax::rewrite::build;
 use crate::dialect::syntax::rewrite::volatile::relations;
 use crate::dialect::walk::{self, VisitorMut};
 use crate::probe::threshold;
@@ -53,5 +54,57 @@ impl VisitorMut for Repeats {
         }
         query.with = Some(with);
         ControlFlow::Continue(())
+    }
+}
+
+/// The views of a script, as tables of a `with`.
+#[derive(Default)]
+pub(in crate::dialect) struct Views(Vec<View>);
+
+struct View {
+    table: Cte,
+    /// How many copies of views its plan has, with its own.
+    copies: usize,
+}
+
+impl Views {
+    /// Makes a `with` of the views that the next statement reads, if their copies multiply.
+    pub(in crate::dialect) fn define_in(&mut self, tree: &mut Statement) {
+        let (query, created) = match tree {
+            Statement::Explain { statement, .. } => return self.define_in(statement),
+            Statement::Query(query) => (query, None),
+            Statement::CreateView(view) => (&mut view.query, Some((&view.name, &view.columns))),
+            _ => return,
+        };
+        let read = relations(query)
+            .into_iter()
+            .filter_map(|name| self.get(&name));
+        let copies = read.fold(1, |all: usize, view| all.saturating_add(view.copies));
+        let created = created.and_then(|(name, columns)| {
+            let names = columns.iter().map(|column| column.name.clone());
+            Some(build::common_table(
+                name.0.last()?.as_ident()?,
+                names.collect(),
+                query,
+            ))
+        });
+
+        if copies > threshold(COPIES_MAX, 2) {
+            let (mut wanted, mut tables) = (relations(query), Vec::new());
+            for View { table, .. } in self.0.iter().rev() {
+                if wanted.contains(&table.alias.name.value) {
+                    wanted.extend(relations(&table.query));
+                    tables.insert(0, table.clone());
+                }
+            }
+            build::put_below_with(query, tables);
+        }
+        self.0.extend(created.map(|table| View { table, copies }));
+    }
+
+    fn get(&self, name: &str) -> Option<&View> {
+        self.0
+            .iter()
+            .find(|view| view.table.alias.name.value == name)
     }
 }

@@ -12,11 +12,15 @@
 
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, JoinType, NullHandling, Result, UnnestOptions, plan_err};
-use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection, lit};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{
+    Expr, Join, LogicalPlan, LogicalPlanBuilder, Operator, Projection, lit,
+};
 use datafusion::optimizer::AnalyzerRule;
 
+use crate::dialect::syntax::engine_errors::CORRELATED;
 use crate::trees::{RewritePlan, RewriteTree};
 
 #[derive(Debug)]
@@ -38,9 +42,38 @@ impl AnalyzerRule for InlineLateral {
                 .inline()
                 .map(Transformed::yes)
             }
+            LogicalPlan::Join(join)
+                if is_lateral(&join.right) && join.right.exists(keeps_duplicates)? =>
+            {
+                plan_err!("{CORRELATED}")
+            }
             _ => Ok(Transformed::no(plan)),
         })?;
         Ok(inlined.data)
+    }
+}
+
+/// Returns true for a `distinct` over rows that a lateral subquery chooses by more than equal
+/// columns. DataFusion would add the tested columns to its keys.
+fn keeps_duplicates(plan: &LogicalPlan) -> Result<bool> {
+    let is_loose = |test: &Expr| {
+        let is_key = matches!(test, Expr::BinaryExpr(sides) if sides.op == Operator::Eq
+            && [&sides.left, &sides.right].iter().all(|side| is_column(side) || !side.any_column_refs()));
+        test.contains_outer() && test.any_column_refs() && !is_key
+    };
+    let is_distinct = matches!(plan, LogicalPlan::Distinct(_))
+        || matches!(plan, LogicalPlan::Aggregate(groups) if groups.aggr_expr.is_empty());
+    Ok(is_distinct
+        && plan.exists(|below| {
+            Ok(matches!(below, LogicalPlan::Filter(filter)
+                if split_conjunction(&filter.predicate).into_iter().any(is_loose)))
+        })?)
+}
+
+fn is_column(key: &Expr) -> bool {
+    match key {
+        Expr::Cast(cast) => is_column(&cast.expr),
+        other => other.try_as_col().is_some(),
     }
 }
 

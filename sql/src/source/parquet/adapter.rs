@@ -186,6 +186,8 @@ impl Adapter {
             && let Some(bound) = test.right().downcast_ref::<Literal>().map(Literal::value)
             && (matches!(bound, ScalarValue::Float64(Some(bound)) if !bound.is_nan())
                 || matches!(bound, ScalarValue::Float32(Some(bound)) if !bound.is_nan()))
+            // A Bloom filter goes by bits, so it would tell 0 from -0.
+            && (*test.op() != Operator::Eq || bound.to_string().trim_start_matches('-') != "0")
             && let Some(located) = self.locate(test.left())?
             && let Some(stored) = located.stored.clone()
             && stored.data_type(&self.file)? == bound.data_type()

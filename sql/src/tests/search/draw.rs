@@ -25,6 +25,8 @@ pub(super) struct Features {
     pub(super) extreme: bool,
     pub(super) failing: bool,
     pub(super) differs: bool,
+    /// All tables are large, and half of their rows share each column's first value.
+    pub(super) crowded: bool,
 }
 
 impl Features {
@@ -34,6 +36,7 @@ impl Features {
             extreme: dice.chance(10),
             failing: dice.chance(20),
             differs: dice.chance(10),
+            crowded: dice.chance(5),
         }
     }
 

@@ -22,7 +22,9 @@ use vivat_engine::CancelFlag;
 use crate::trees::Plan;
 
 /// The rules of the two optimizers without which some query cannot run.
-const NEEDED_RULES: [&str; 15] = [
+const NEEDED_RULES: [&str; 17] = [
+    "forget_keys",
+    "join_orders",
     "eliminate_duplicated_expr",
     "rewrite_set_comparison",
     "simplify_expressions",

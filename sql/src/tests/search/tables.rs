@@ -109,6 +109,7 @@ const COLUMNS: [Column; 8] = [
 ];
 const FLAT_COLUMNS: usize = 6;
 const ROWS_MAX: [u64; 10] = [0, 3, 3, 8, 8, 16, 16, 30, 30, 150];
+const CROWDED_ROWS_MAX: u64 = 300;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
@@ -130,6 +131,7 @@ pub(super) struct Table {
     pub(super) file_rows: usize,
     /// Parquet marks the columns without nulls as required.
     marks_required: bool,
+    has_bloom_filters: bool,
 }
 
 impl Table {
@@ -144,7 +146,11 @@ impl Table {
             FLAT_COLUMNS
         };
 
-        let rows_max = *dice.pick(&ROWS_MAX).unwrap();
+        let (rows_max, frequent_percents) = if features.crowded {
+            (CROWDED_ROWS_MAX, [50, 50, 50])
+        } else {
+            (*dice.pick(&ROWS_MAX).unwrap(), [0, 0, 50])
+        };
         let count = dice.between(rows_max / 2, rows_max);
         let mut rows = vec![Row::new(); usize::try_from(count).unwrap()];
         for column in &COLUMNS[..columns] {
@@ -156,7 +162,7 @@ impl Table {
                 values.extend(column.extreme);
             }
             let null_percent = *dice.pick(&[0, 0, 15, 15, 40]).unwrap();
-            let frequent_percent = *dice.pick(&[0, 0, 50]).unwrap();
+            let frequent_percent = *dice.pick(&frequent_percents).unwrap();
             for row in &mut rows {
                 let is_frequent = dice.chance(frequent_percent);
                 let value = dice.pick(&values[..if is_frequent { 1 } else { values.len() }]);
@@ -186,6 +192,7 @@ impl Table {
                 .max(1),
             rows,
             marks_required: dice.chance(50),
+            has_bloom_filters: dice.chance(30),
         }
     }
 
@@ -305,7 +312,9 @@ impl Table {
         decoder.serialize(&Vec::from_iter(objects)).unwrap();
 
         let group_rows = Some(self.file_rows.div_ceil(2));
-        let properties = WriterProperties::builder().set_max_row_group_row_count(group_rows);
+        let properties = WriterProperties::builder()
+            .set_max_row_group_row_count(group_rows)
+            .set_bloom_filter_enabled(self.has_bloom_filters);
         let mut writer =
             ArrowWriter::try_new(Vec::new(), schema, Some(properties.build())).unwrap();
         if let Some(batch) = decoder.flush().unwrap() {

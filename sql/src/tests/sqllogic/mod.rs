@@ -252,6 +252,11 @@ fn answers_that_datafusion_gets_wrong_are_corrected() {
 }
 
 #[test]
+fn unsound_inferences_of_datafusion_change_no_answer() {
+    check("inferences.slt");
+}
+
+#[test]
 fn names_and_order_are_those_of_duckdb() {
     check("order.slt");
 }

@@ -1,8 +1,9 @@
 //! Builds syntax trees from templates of SQL, in which `$1`, `$2` and so on stand for expressions.
 
+use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident,
-    Query, TableAlias, Value, VisitMut,
+    Cte, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments,
+    Ident, Query, SetExpr, TableAlias, TableAliasColumnDef, Value, VisitMut,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -112,6 +113,32 @@ pub(in crate::dialect::syntax) fn alias(name: Ident) -> TableAlias {
         columns: Vec::new(),
         at: None,
     }
+}
+
+/// Returns a table of `with`. Without `columns`, it has those of the query.
+pub(in crate::dialect) fn common_table(name: &Ident, columns: Vec<Ident>, query: &Query) -> Cte {
+    let columns = columns.into_iter().map(|name| TableAliasColumnDef {
+        name,
+        data_type: None,
+    });
+    Cte {
+        alias: TableAlias {
+            columns: columns.collect(),
+            ..alias(name.clone())
+        },
+        query: Box::new(query.clone()),
+        from: None,
+        materialized: None,
+        closing_paren_token: AttachedToken::empty(),
+    }
+}
+
+/// Makes `with tables (query)` of a query.
+pub(in crate::dialect) fn put_below_with(inner: &mut Box<Query>, tables: Vec<Cte>) {
+    let mut outer = query("with t as (select 1) select 1", &[]);
+    outer.with.as_mut().expect(VALID).cte_tables = tables;
+    let body = std::mem::replace(inner, outer);
+    *inner.body = SetExpr::Query(body);
 }
 
 /// Returns the text of a literal in quotes.
