@@ -5,6 +5,8 @@
 use datafusion::common::Result;
 use datafusion::prelude::SessionContext;
 
+use crate::choices::Rule;
+
 /// What a thread hands to the thread of its attempt.
 pub(crate) struct Inherited;
 
@@ -40,6 +42,9 @@ pub(crate) fn for_speed<P>(name: &str, plan: P, rewrite: impl FnOnce(P) -> Resul
 pub(crate) fn in_place<T, R>(_name: &str, tree: &mut T, rewrite: impl FnOnce(&mut T) -> R) -> R {
     rewrite(tree)
 }
+
+/// Notes that a rule of `choices` has applied.
+pub(crate) fn note_choice(_rule: Rule) {}
 
 /// Returns the session that plans a query. The search watches its rules, and may remove some.
 pub(crate) fn session(session: SessionContext) -> SessionContext {

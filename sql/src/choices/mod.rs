@@ -114,6 +114,7 @@ impl Chooser {
 
     /// Records a choice for `explain`.
     pub(crate) fn note(&self, rule: Rule, what: &str, rows: u64) {
+        crate::probe::note_choice(rule);
         let unit = if rows == 1 { "row" } else { "rows" };
         let line = format!("  {rule}: {what}, about {} {unit}\n", thousands(rows));
         let mut lines = self.lines.lock();

@@ -17,6 +17,7 @@
 //! A new pass needs a wrong answer or a performance cliff that somebody has met.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use datafusion::common::{DFSchemaRef, Result};
 use datafusion::execution::{FunctionRegistry, SessionState, SessionStateBuilder};
@@ -169,7 +170,17 @@ impl<'s> ScriptPasses<'s> {
     ) -> Result<LogicalPlan> {
         // Lets each use of a column like `$5` choose between text and value. `text_values.rs`
         let statement = Statement::Statement(Box::new(tree));
-        self.text_values.plan(state, statement).await
+        let planned = self.text_values.plan(state, statement.clone()).await;
+        let (Err(_), Some(relations)) =
+            (&planned, state.config().get_extension::<SoundRelations>())
+        else {
+            return planned;
+        };
+        // The query may select a column that a key of its groups determines. `inferences.slt`
+        relations.keeps_right_keys.store(true, Ordering::Relaxed);
+        let with_keys = self.text_values.plan(state, statement).await;
+        relations.keeps_right_keys.store(false, Ordering::Relaxed);
+        with_keys.or(planned)
     }
 
     fn columns_of(&self, query: Box<ast::Query>, state: &SessionState) -> Result<DFSchemaRef> {
@@ -184,13 +195,16 @@ impl<'s> ScriptPasses<'s> {
 /// Adds the hooks that DataFusion calls while it builds a plan.
 ///
 /// Call it before `with_default_features`: the first planner that takes an expression wins.
-pub(crate) fn add_planners(builder: SessionStateBuilder) -> SessionStateBuilder {
+pub(crate) fn add_planners(mut builder: SessionStateBuilder) -> SessionStateBuilder {
+    let relations = Arc::new(SoundRelations::default());
+    let config = builder.config().get_or_insert_default();
+    config.set_extension(relations.clone());
     builder
         // Plans operators and calls by the types of their operands, like `//` or the difference
         // of two ranks. `corrections.slt`, `coercion.slt`
         .with_expr_planners(vec![Arc::new(operands::OperandTypes)])
-        // Keeps a wrong key of a subquery from adding columns to `group by`. `inferences.slt`
-        .with_relation_planners(vec![Arc::new(SoundRelations::default())])
+        // Keeps the key of a subquery from adding columns to `group by`. `inferences.slt`
+        .with_relation_planners(vec![relations])
         // Gives `timestamptz` a zone. `corrections.slt`
         .with_type_planner(Arc::new(times::ZonedTimestamps))
 }

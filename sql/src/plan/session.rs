@@ -18,8 +18,7 @@ const ROW_BYTES: usize = 64;
 
 /// Returns a session with our passes and functions, and without tables.
 pub(crate) fn session(tuning: Tuning) -> Result<SessionContext> {
-    let state = passes::add_planners(SessionStateBuilder::new())
-        .with_config(config(tuning)?)
+    let state = passes::add_planners(SessionStateBuilder::new().with_config(config(tuning)?))
         .with_default_features()
         .with_optimizer_rules(passes::optimizer_rules())
         .with_physical_optimizer_rules(passes::physical_rules(tuning))

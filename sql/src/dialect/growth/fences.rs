@@ -27,6 +27,7 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use super::{HEIGHT_MAX, INLINED_NODES_MAX, operands, weight};
 use crate::choices::expressions::has_failing_column;
 use crate::lineage::{Origin, origin};
+use crate::probe::threshold;
 use crate::trees::{RewritePlan, RewriteTree};
 
 pub(crate) const FENCE: &str = "fence";
@@ -253,7 +254,7 @@ impl Size {
     }
 
     fn is_too_large(self) -> bool {
-        self.inlined_nodes > INLINED_NODES_MAX
+        self.inlined_nodes > threshold(INLINED_NODES_MAX, 4)
             || (self.inlined_nodes > 0 && self.height > HEIGHT_MAX)
     }
 }

@@ -67,13 +67,14 @@ fn forget(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     Ok(Transformed::yes(plan))
 }
 
-/// Removes the keys of a table in `from` if they are wrong. While DataFusion builds a plan, it adds
-/// to a `group by` all columns that its keys determine. Right keys stay, because a released query
-/// may select such a column without grouping by it.
+/// Removes the keys of a table in `from`. While DataFusion builds a plan, it adds to a `group by`
+/// all columns that its keys determine.
 #[derive(Debug, Default)]
 pub(crate) struct SoundRelations {
     /// The next call comes from this planner's own request to DataFusion.
     is_delegating: AtomicBool,
+    /// A released query may select such a column without grouping by it.
+    pub(crate) keeps_right_keys: AtomicBool,
 }
 
 impl RelationPlanner for SoundRelations {
@@ -87,7 +88,8 @@ impl RelationPlanner for SoundRelations {
         }
         let mut plan = context.plan(relation)?;
         if !plan.schema().functional_dependencies().is_empty()
-            && plan.exists(|operator| Ok(infers_wrong_key(operator)))?
+            && (!self.keeps_right_keys.load(Ordering::Relaxed)
+                || plan.exists(|operator| Ok(infers_wrong_key(operator)))?)
         {
             plan = plan.rewrite_up_with_subqueries(forget)?.data;
         }

@@ -23,6 +23,7 @@ use self::counts::Counts;
 use self::judge::{FaultKind, Judges, WRONG_RELEASE};
 use self::shrink::Shrinker;
 use super::witness::DuckDb;
+use crate::choices::Rule;
 
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
 const SEEDS: u64 = 100;
@@ -81,6 +82,9 @@ fn no_plan_changes_the_answer_of_a_random_query() {
         let count = |event| counts.events.get(event).copied().unwrap_or_default();
         assert!(count("has rows") * 2 > all, "most answers must have rows");
         assert!(count("has stages") * 4 > all, "too few plans have stages");
+        for rule in Rule::ALL.map(|rule| rule.to_string()) {
+            assert!(counts.passes.contains_key(&rule), "{rule} never applies");
+        }
     }
     if all >= LONG_RUN_SEEDS {
         assert_eq!(counts.missing_forms(), [""; 0]);
@@ -90,7 +94,7 @@ fn no_plan_changes_the_answer_of_a_random_query() {
 #[test]
 fn every_form_is_drawn_and_every_kind_of_query_stands_in_every_other() {
     let mut counts = Counts::default();
-    for seed in 0..4_000 {
+    for seed in 0..10_000 {
         counts.add_forms(&Case::draw(seed).statement, None);
     }
     assert_eq!(counts.missing_forms(), [""; 0]);

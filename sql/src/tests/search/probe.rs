@@ -19,6 +19,7 @@ use datafusion::prelude::SessionContext;
 use parking_lot::Mutex;
 use vivat_engine::CancelFlag;
 
+use crate::choices::Rule;
 use crate::trees::Plan;
 
 /// The rules of the two optimizers without which some query cannot run.
@@ -77,6 +78,10 @@ fn note(pass: &str, has_changed: bool) {
     if let Some(probe) = current() {
         *probe.passes.lock().entry(pass.to_owned()).or_default() |= has_changed;
     }
+}
+
+pub(crate) fn note_choice(rule: Rule) {
+    note(&rule.to_string(), true);
 }
 
 pub(crate) struct Inherited(Option<Arc<Probe>>);

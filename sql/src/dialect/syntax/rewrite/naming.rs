@@ -4,8 +4,8 @@
 use std::collections::{HashMap, HashSet};
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Distinct, Expr, GroupByExpr, OrderBy, OrderByKind, Select, SelectItem,
-    TableFactor, UnaryOperator,
+    BinaryOperator, Distinct, Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Select, SelectItem,
+    SetExpr, TableFactor, UnaryOperator,
 };
 
 use super::{build, calls, macros};
@@ -145,6 +145,11 @@ fn name_subquery(select: &mut Select) {
 /// it, `cast(x as text)` has the name `x`.
 fn name_items(items: &mut [SelectItem]) {
     let mut taken = HashSet::new();
+    let columns = items.iter().filter_map(|item| match item {
+        SelectItem::UnnamedExpr(expr) => Some(column_name(expr)?.to_string()),
+        _ => None,
+    });
+    let columns: HashSet<String> = columns.collect();
     let mut items: Vec<_> = items.iter_mut().collect();
     // Plain columns keep their names.
     items.sort_by_key(|item| !matches!(item, SelectItem::UnnamedExpr(Expr::Identifier(_))));
@@ -154,6 +159,7 @@ fn name_items(items: &mut [SelectItem]) {
         };
         if !walk::has_expr(expr, macros::is_call)
             && !walk::has_expr(expr, is_lookup)
+            && !(matches!(expr, Expr::Subquery(_)) && columns.contains(&derived_name(expr)))
             && taken.insert(derived_name(expr).to_lowercase())
         {
             continue;
@@ -184,6 +190,14 @@ fn is_lookup(expr: &Expr) -> bool {
     })
 }
 
+fn column_name(expr: &Expr) -> Option<&Ident> {
+    match expr {
+        Expr::Identifier(name) => Some(name),
+        Expr::CompoundIdentifier(path) => path.last(),
+        _ => None,
+    }
+}
+
 fn derived_name(expr: &Expr) -> String {
     let mut uncast = expr.clone();
     walk::for_each_expr(&mut uncast, |part| {
@@ -198,12 +212,18 @@ fn derived_name(expr: &Expr) -> String {
             *part = Expr::clone(inner);
         } else if is_lookup(part) {
             *part = build::text("lookup");
-        } else if let Expr::Subquery(query) = &*part
-            && let Some(select) = query.body.as_select()
-            && let [SelectItem::UnnamedExpr(item)] = select.projection.as_slice()
-            && item.to_string().eq_ignore_ascii_case("count(*)")
+        } else if let Expr::Subquery(query) = part
+            && let SetExpr::Select(select) = &mut *query.body
         {
-            *part = item.clone();
+            // A subquery is named after its item, which may include the names of its tables.
+            (select.selection, query.order_by, query.limit_clause) = (None, None, None);
+            if let [SelectItem::UnnamedExpr(item)] = select.projection.as_slice() {
+                if let Some(name) = column_name(item) {
+                    *part = Expr::Identifier(name.clone());
+                } else if item.to_string().eq_ignore_ascii_case("count(*)") {
+                    *part = item.clone();
+                }
+            }
         } else if let Expr::BinaryOp { op, .. } = part
             && *op == BinaryOperator::DuckIntegerDivide
         {
