@@ -31,6 +31,7 @@ mod delta;
 mod dialect;
 mod differences;
 mod errors;
+mod facts;
 mod functions;
 mod inspect;
 mod leaf;

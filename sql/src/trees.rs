@@ -12,9 +12,10 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 
@@ -32,6 +33,32 @@ pub(crate) fn with_inputs(plan: Plan, inputs: Vec<Plan>) -> Result<Plan> {
 /// Returns an operator with other inputs, and without the state of an earlier run.
 pub(crate) fn reset_with_inputs(plan: &Plan, inputs: Vec<Plan>) -> Result<Plan> {
     with_inputs(plan.clone(), inputs)?.reset_state()
+}
+
+/// Puts a projection above an aggregate or a window, if `replace` has an expression for the result
+/// of some call. It gets the call and its column.
+pub(crate) fn replace_results(
+    plan: LogicalPlan,
+    replace: impl Fn(&Expr, Expr, &DataType) -> Result<Option<Expr>>,
+) -> Rewritten<LogicalPlan> {
+    let calls = match &plan {
+        LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
+        LogicalPlan::Window(window) => &window.window_expr,
+        _ => return Ok(Transformed::no(plan)),
+    };
+    let plain: Vec<Expr> = plan.schema().iter().map(Expr::from).collect();
+    let mut columns = plain.clone();
+    for (position, call) in (columns.len() - calls.len()..).zip(calls) {
+        let (table, field) = plan.schema().qualified_field(position);
+        if let Some(result) = replace(call, plain[position].clone(), field.data_type())? {
+            columns[position] = result.alias_qualified(table.cloned(), field.name());
+        }
+    }
+    if columns == plain {
+        return Ok(Transformed::no(plan));
+    }
+    let projection = Projection::try_new(columns, Arc::new(plan))?;
+    Ok(Transformed::yes(LogicalPlan::Projection(projection)))
 }
 
 /// Rewrites any plan or expression.

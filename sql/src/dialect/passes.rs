@@ -377,6 +377,10 @@ pub(crate) async fn physical_plan(
     let optimized = for_speed("like_pieces", optimized, like_pieces::replace_in_filters)?;
     let optimized = for_speed("decimals", optimized, decimals::replace_operators)?;
 
+    // Gives a NaN of an aggregate the bits of all others. Earlier, its projection would hide the
+    // aggregate from the rules for subqueries. `inferences.slt`
+    let optimized = pass("nan_in_aggregates", optimized, nan::in_aggregates)?;
+
     // Computes the keys of a join below it, so that all workers make the same plan. It follows the
     // optimizer, which finds those keys. `corrections.slt`
     let optimized = pass("join_keys", optimized, join_keys::project_join_keys)?;

@@ -14,6 +14,7 @@ use datafusion::physical_plan::sorts::{
     sort::SortExec, sort_preserving_merge::SortPreservingMergeExec,
 };
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlanProperties, PhysicalExpr};
 use futures_util::{TryStreamExt, stream};
 use vivat_shared::attempt::InputFile;
@@ -29,6 +30,7 @@ use super::{
     views,
 };
 use crate::choices::range_join::with_optional_index;
+use crate::facts::as_planned;
 use crate::leaf::{Leaf, chained, one_batch};
 use crate::sink::Partitioner;
 use crate::source::{Access, Scan};
@@ -286,6 +288,10 @@ impl Builder<'_> {
             Role::Each if let Some(stage) = turns::input_stage(node) => {
                 self.in_turns(node, stage, &own)?
             }
+            Role::Each if is_window(plan) => {
+                let rows = as_planned(self.node(&children[0], own)?, &children[0].plan);
+                reset_with_inputs(plan, vec![rows])?
+            }
             Role::Each => local.adapted(node, reset_with_inputs(plan, each(&|_| own.clone())?)?)?,
             Role::Broadcast => {
                 let sides = each(&|side| if side == 0 { 0..1 } else { own.clone() })?;
@@ -403,7 +409,13 @@ impl Builder<'_> {
 
     fn undivided(&self, plan: &Plan) -> Result<Plan> {
         let mut counted = std::collections::BTreeSet::new();
-        let opened = plan.clone().rewrite_up(|plan| {
+        let planned = plan.clone().rewrite_up(|plan| {
+            if !is_window(&plan) {
+                return Ok(Transformed::no(plan));
+            }
+            plan.rewrite_children(|rows| Ok(Transformed::yes(as_planned(rows.clone(), &rows))))
+        });
+        let opened = planned?.data.rewrite_up(|plan| {
             let opened = Scan::from_plan(&plan).map(|scan| {
                 let is_counted = scan
                     .table()
@@ -417,6 +429,12 @@ impl Builder<'_> {
         });
         Ok(chained(plan, all_partitions(&opened?.data)))
     }
+}
+
+/// A window checks the order of its input. The plan does not sort by a key that the statistics of
+/// a table show to be constant, and a task's scan lacks those statistics.
+fn is_window(plan: &Plan) -> bool {
+    plan.is::<BoundedWindowAggExec>() || plan.is::<WindowAggExec>()
 }
 
 fn all_partitions(plan: &Plan) -> Vec<(Plan, usize)> {

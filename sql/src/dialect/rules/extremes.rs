@@ -7,16 +7,13 @@
 //! n = count(x) over (rows 1 preceding)   =>   abs(n)
 //! ```
 
-use std::sync::Arc;
-
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::Transformed;
 use datafusion::functions::expr_fn::abs;
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection, when};
+use datafusion::logical_expr::{Expr, LogicalPlan, when};
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, replace_results};
 
 #[derive(Debug)]
 pub(crate) struct UnsortedExtremes;
@@ -27,25 +24,8 @@ impl AnalyzerRule for UnsortedExtremes {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.rewrite_up_with_subqueries(|plan| {
-            let LogicalPlan::Window(window) = &plan else {
-                return Ok(Transformed::no(plan));
-            };
-            let plain: Vec<Expr> = plan.schema().iter().map(Expr::from).collect();
-            let (mut columns, first_call) = (plain.clone(), window.input.schema().fields().len());
-            for (column, call) in columns[first_call..].iter_mut().zip(&window.window_expr) {
-                if let Some(hidden) = hidden(call, column.clone())? {
-                    let (table, name) = column.qualified_name();
-                    *column = hidden.alias_qualified(table, name);
-                }
-            }
-            if columns == plain {
-                return Ok(Transformed::no(plan));
-            }
-            let projection = Projection::try_new(columns, Arc::new(plan))?;
-            Ok(Transformed::yes(LogicalPlan::Projection(projection)))
-        });
-        Ok(rewritten?.data)
+        let hide = |plan| replace_results(plan, |call, column, _| hidden(call, column));
+        Ok(plan.rewrite_up_with_subqueries(hide)?.data)
     }
 }
 

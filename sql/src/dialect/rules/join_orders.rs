@@ -10,21 +10,14 @@
 //!                         Sort: a
 //! ```
 
-use std::fmt;
-use std::sync::Arc;
-
+use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{Result, Statistics};
-use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::common::tree_node::Transformed;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
-use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
-use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PhysicalExpr,
-    PlanProperties,
-};
 
+use crate::facts::{FactsExec, unordered};
 use crate::trees::{Plan, RewriteTree, with_inputs};
 
 /// Runs before and after DataFusion adds and removes sorts.
@@ -71,77 +64,9 @@ fn shown(build: &Plan, is_probe_sorted: bool) -> Result<Plan> {
     let [input] = inputs[..] else {
         return Ok(build.clone());
     };
-    if build.is::<UnorderedExec>() {
+    if build.is::<FactsExec>() {
         let is_needed = is_probe_sorted && input.output_ordering().is_some();
         return Ok(if is_needed { build } else { input }.clone());
     }
     with_inputs(build.clone(), vec![shown(input, is_probe_sorted)?])
-}
-
-fn unordered(input: Plan) -> Plan {
-    let mut known = input.equivalence_properties().clone();
-    known.clear_orderings();
-    let properties = Arc::new(PlanProperties::clone(input.properties()).with_eq_properties(known));
-    Arc::new(UnorderedExec { input, properties })
-}
-
-#[derive(Debug)]
-struct UnorderedExec {
-    input: Plan,
-    properties: Arc<PlanProperties>,
-}
-
-impl DisplayAs for UnorderedExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl ExecutionPlan for UnorderedExec {
-    fn name(&self) -> &str {
-        "UnorderedExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        &self.properties
-    }
-
-    fn children(&self) -> Vec<&Plan> {
-        vec![&self.input]
-    }
-
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> Result<Plan> {
-        Ok(unordered(children.swap_remove(0)))
-    }
-
-    fn benefits_from_input_partitioning(&self) -> Vec<bool> {
-        vec![false]
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn child_stats_requests(&self, partition: Option<usize>) -> Vec<ChildStats> {
-        vec![ChildStats::At(partition)]
-    }
-
-    fn statistics_from_inputs(
-        &self,
-        inputs: &[Arc<Statistics>],
-        _: &StatisticsArgs,
-    ) -> Result<Arc<Statistics>> {
-        Ok(inputs[0].clone())
-    }
-
-    fn execute(
-        &self,
-        partition: usize,
-        task: Arc<TaskContext>,
-    ) -> Result<SendableRecordBatchStream> {
-        self.input.execute(partition, task)
-    }
 }

@@ -12,7 +12,7 @@
 
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinType, NullHandling, Result, UnnestOptions, plan_err};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
@@ -43,7 +43,7 @@ impl AnalyzerRule for InlineLateral {
                 .map(Transformed::yes)
             }
             LogicalPlan::Join(join)
-                if is_lateral(&join.right) && join.right.exists(keeps_duplicates)? =>
+                if is_lateral(&join.right) && has_own(&join.right, &keeps_duplicates) =>
             {
                 plan_err!("{CORRELATED}")
             }
@@ -55,19 +55,29 @@ impl AnalyzerRule for InlineLateral {
 
 /// Returns true for a `distinct` over rows that a lateral subquery chooses by more than equal
 /// columns. DataFusion would add the tested columns to its keys.
-fn keeps_duplicates(plan: &LogicalPlan) -> Result<bool> {
+fn keeps_duplicates(plan: &LogicalPlan) -> bool {
     let is_loose = |test: &Expr| {
-        let is_key = matches!(test, Expr::BinaryExpr(sides) if sides.op == Operator::Eq
-            && [&sides.left, &sides.right].iter().all(|side| is_column(side) || !side.any_column_refs()));
+        let is_plain = |side: &Expr| is_column(side) || !side.any_column_refs();
+        let is_key = matches!(test, Expr::BinaryExpr(sides)
+            if sides.op == Operator::Eq && is_plain(&sides.left) && is_plain(&sides.right));
         test.contains_outer() && test.any_column_refs() && !is_key
     };
     let is_distinct = matches!(plan, LogicalPlan::Distinct(_))
         || matches!(plan, LogicalPlan::Aggregate(groups) if groups.aggr_expr.is_empty());
-    Ok(is_distinct
-        && plan.exists(|below| {
-            Ok(matches!(below, LogicalPlan::Filter(filter)
-                if split_conjunction(&filter.predicate).into_iter().any(is_loose)))
-        })?)
+    is_distinct
+        && has_own(plan, &|below| {
+            matches!(below, LogicalPlan::Filter(filter)
+                if split_conjunction(&filter.predicate).into_iter().any(is_loose))
+        })
+}
+
+/// Returns true if some operator passes the test, outside further lateral subqueries.
+fn has_own(plan: &LogicalPlan, test: &dyn Fn(&LogicalPlan) -> bool) -> bool {
+    match plan {
+        LogicalPlan::Subquery(lateral) => has_own(&lateral.subquery, test),
+        LogicalPlan::Join(join) if is_lateral(&join.right) => has_own(&join.left, test),
+        _ => test(plan) || plan.inputs().into_iter().any(|input| has_own(input, test)),
+    }
 }
 
 fn is_column(key: &Expr) -> bool {

@@ -5,14 +5,15 @@
 //! a / b * 100   =>   nanvl(a / b * 100, NaN)
 //! ```
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::functions::expr_fn::nanvl;
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
-use datafusion::logical_expr::{Expr, ExprSchemable, lit};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, lit};
 
-use crate::trees::RewriteTree;
+use crate::trees::{RewritePlan, RewriteTree, replace_results};
 
 /// The functions that are not defined for all numbers.
 const PARTIAL: [&str; 12] = [
@@ -58,4 +59,16 @@ impl FunctionRewrite for OneNan {
         }
         Ok(Transformed::no(expr))
     }
+}
+
+/// Does the same for the results of aggregates and windows, like a sum of both infinities.
+pub(crate) fn in_aggregates(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let rewritten = plan.rewrite_up_with_subqueries(|plan| {
+        replace_results(plan, |_, column, data_type| {
+            let is_float = matches!(data_type, DataType::Float32 | DataType::Float64);
+            let nan = is_float.then(|| ScalarValue::from(f64::NAN).cast_to(data_type));
+            Ok(nan.transpose()?.map(|nan| nanvl(column, lit(nan))))
+        })
+    });
+    Ok(rewritten?.data)
 }

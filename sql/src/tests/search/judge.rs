@@ -32,8 +32,9 @@ static VALUE_ERRORS: LazyLock<Regex> = LazyLock::new(|| {
         .unwrap()
 });
 /// The refusals with advice that the manual describes.
-static REFUSALS: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new("needs more memory than a slot has").unwrap());
+static REFUSALS: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new("needs more memory than a slot has|use of the outer row is not supported").unwrap()
+});
 static INTERNAL_NAMES: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\b__[a-z]|vivat:|formula_|fence\(|Span\(|Some\(|[Ii]nternal error").unwrap()
 });

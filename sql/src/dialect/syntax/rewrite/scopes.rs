@@ -68,6 +68,7 @@ impl VisitorMut for Scopes<'_> {
             if is_recursive && let SetExpr::SetOperation { left, .. } = table.query.body.as_ref() {
                 let mut first_term = table.clone();
                 first_term.query.body.clone_from(left);
+                walk::visit_mut(&mut first_term.query, self)?;
                 self.declare(number, first_term);
             }
             walk::visit_mut(&mut table.query, self)?;
