@@ -215,7 +215,7 @@ impl World {
         let recovering = &mut self.machines[machine];
         recovering.lies = false;
         recovering.sick = false;
-        recovering.leaving = None;
+        recovering.resumed = recovering.leaving.take();
         recovering.cut_from.clear();
         if std::mem::replace(&mut recovering.faults, lasting).is_gone {
             self.env.after(500, Event::MachineReturns { machine });

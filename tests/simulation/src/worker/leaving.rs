@@ -37,11 +37,16 @@ impl Departure {
 
 /// Lets a worker begin to leave, unless it has got SIGTERM already.
 pub fn begin(world: &mut World, at: MachineAt, how: Leaving) {
+    // The leader takes a wish for the former one, until the operator's `resume` has reached it.
+    let worker = world.worker_on(at);
+    let awaits_resume = worker.is_some_and(|worker| !world.operator.is_answered(worker));
     let machine = &mut world.machines[at];
     if machine.process.is_none() || machine.leaving.is_some_and(Departure::is_terminated) {
         return;
     }
-    let since_ms = machine.leaving.map_or(world.env.now_ms, |old| old.since_ms);
+    let resumed = machine.resumed.take().filter(|_| awaits_resume);
+    let former = machine.leaving.or(resumed);
+    let since_ms = former.map_or(world.env.now_ms, |old| old.since_ms);
     let departure = Departure { how, since_ms };
     machine.leaving = Some(departure);
     if departure.is_terminated() {

@@ -135,6 +135,8 @@ pub(crate) struct Machine {
     pub sick: bool,
     /// Set while it asks to leave the cluster.
     pub leaving: Option<Departure>,
+    /// The wish that the operator has last ended with `node resume`.
+    pub resumed: Option<Departure>,
     /// When it last got SIGTERM.
     terminated_ms: u64,
     pub faults: MachineFaults,
@@ -166,6 +168,7 @@ impl Machine {
             lies: false,
             sick: false,
             leaving: None,
+            resumed: None,
             terminated_ms: 0,
             faults: MachineFaults::default(),
             was_broken: false,
