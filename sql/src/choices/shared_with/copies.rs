@@ -111,15 +111,19 @@ struct Search {
     recursive_names: Vec<String>,
     /// The parts by the number of their operators.
     by_size: BTreeMap<usize, Vec<Copies>>,
+    /// The declarations of materialized tables, by their ids.
+    declared: BTreeMap<u64, Subtree>,
 }
 
 /// What the search has learned about an operator and all below it.
-#[derive(Default)]
+#[derive(Default, Clone, Copy)]
 struct Subtree {
     operators: usize,
     groups_or_joins: bool,
     /// Only operators with one input lie above the one that picks.
     picks_among_ties: bool,
+    /// Any of its operators picks.
+    holds_picker: bool,
     /// Its rows may change from one round of a recursive table to the next.
     reads_round: bool,
 }
@@ -189,6 +193,36 @@ impl Search {
             }
             _ => name,
         };
+        let subtree = match plan {
+            // Each use of a view declares its materialized tables again. What reads those could
+            // only be shared within each declaration, so only the whole counts as repeated.
+            LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table)) => {
+                let id = table.id.as_u64();
+                let mut whole = match self.declared.get(&id) {
+                    Some(known) => *known,
+                    None => self.visit_inputs(plan, name, selection)?,
+                };
+                whole.picks_among_ties = whole.holds_picker;
+                *self.declared.entry(id).or_insert(whole)
+            }
+            _ => self.visit_inputs(plan, name, selection)?,
+        };
+        if let Some(name) = name
+            && (subtree.groups_or_joins || subtree.picks_among_ties)
+            && !subtree.reads_round
+            && can_be_stored(plan)
+        {
+            self.add(plan, name, &subtree, selection);
+        }
+        Ok(subtree)
+    }
+
+    fn visit_inputs(
+        &mut self,
+        plan: &LogicalPlan,
+        name: Option<&str>,
+        selection: &Selection,
+    ) -> Result<Subtree> {
         let mut subtree = Subtree {
             operators: 1,
             groups_or_joins: matches!(
@@ -196,6 +230,7 @@ impl Search {
                 LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) | LogicalPlan::Join(_)
             ),
             picks_among_ties: picks_among_ties(plan),
+            holds_picker: picks_among_ties(plan),
             reads_round: false,
         };
         let inputs = plan.inputs();
@@ -211,6 +246,7 @@ impl Search {
             subtree.operators += below.operators;
             subtree.groups_or_joins |= below.groups_or_joins;
             subtree.reads_round |= below.reads_round;
+            subtree.holds_picker |= below.holds_picker;
             subtree.picks_among_ties |= below.picks_among_ties && inputs.len() == 1;
         }
         plan.apply_subqueries(|subquery| {
@@ -221,17 +257,10 @@ impl Search {
             };
             let below = self.visit(subquery, name, &below)?;
             subtree.operators += below.operators;
+            subtree.holds_picker |= below.holds_picker;
             subtree.reads_round |= below.reads_round;
             Ok(TreeNodeRecursion::Continue)
         })?;
-
-        if let Some(name) = name
-            && (subtree.groups_or_joins || subtree.picks_among_ties)
-            && !subtree.reads_round
-            && can_be_stored(plan)
-        {
-            self.add(plan, name, &subtree, selection);
-        }
         Ok(subtree)
     }
 
@@ -309,6 +338,9 @@ fn needs_reader(plan: &LogicalPlan) -> bool {
         }
         LogicalPlan::SubqueryAlias(table) => needs_reader(&table.input),
         LogicalPlan::Filter(filter) => needs_reader(&filter.input),
+        LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table)) => {
+            needs_reader(&table.continuation)
+        }
         _ => false,
     }
 }

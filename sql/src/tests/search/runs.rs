@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::process::Command;
@@ -141,13 +142,19 @@ impl<'c> Runner<'c> {
 
         let (is_running, end) = mpsc::channel::<()>();
         let result = thread::scope(|scope| {
-            let cancel = &probe.cancel;
+            let (cancel, text) = (&probe.cancel, &text);
             scope.spawn(move || {
-                if end.recv_timeout(DEADLINE) == Err(mpsc::RecvTimeoutError::Timeout) {
+                let goes_on = || end.recv_timeout(DEADLINE) == Err(mpsc::RecvTimeoutError::Timeout);
+                if goes_on() {
                     cancel.cancel();
                 }
+                // Planning does not look at the flag, and a thread cannot be ended alone.
+                if goes_on() {
+                    writeln!(std::io::stderr(), "this query never ends: {text}").unwrap();
+                    std::process::abort();
+                }
             });
-            let run = || files.run_in(settings.split_bytes, &text, "parquet");
+            let run = || files.run_in(settings.split_bytes, text, "parquet");
             let result = probe.around(|| catch_unwind(AssertUnwindSafe(run)));
             drop(is_running);
             result
