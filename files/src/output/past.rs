@@ -51,9 +51,12 @@ impl JobPast {
         self.settled_below.is_some()
     }
 
-    /// Returns true if the job is known to be newer than this time, in milliseconds since 1970.
+    /// Returns true if the job is known to be newer than a file's time, in milliseconds since 1970.
     pub(super) fn was_submitted_after(self, time_ms: i64) -> bool {
-        self.submitted_at_ms.is_some_and(|own_ms| own_ms >= time_ms)
+        // S3 and sshfs keep only whole seconds.
+        let latest_ms = time_ms.saturating_add(if time_ms % 1_000 == 0 { 999 } else { 0 });
+        self.submitted_at_ms
+            .is_some_and(|own_ms| own_ms >= latest_ms)
     }
 
     fn may_have_run(self) -> bool {
@@ -131,6 +134,17 @@ mod tests {
         }
         assert_eq!(first_run.has_committed(OWN_MS + 1), Some(false));
         assert_eq!(past(false, true).has_committed(OWN_MS + 1), None);
+    }
+
+    #[test]
+    fn file_with_a_whole_second_may_be_newer_than_a_job_of_that_second() {
+        let job = JobPast {
+            submitted_at_ms: Some(OWN_MS + 200),
+            ..past(false, true)
+        };
+        assert!(!job.was_submitted_after(OWN_MS));
+        assert!(job.was_submitted_after(OWN_MS + 100));
+        assert!(job.was_submitted_after(OWN_MS - 1_000));
     }
 
     #[test]

@@ -108,8 +108,8 @@ impl<'s> ScriptPasses<'s> {
     ) -> Result<ast::Statement> {
         let mut tree = parsed.tree.clone();
 
-        // Lets names match in any letter case. The next three passes compare names exactly, so they
-        // must follow it. `queries.rs`
+        // Lets names match in any letter case. The next passes compare names exactly, so they must
+        // follow it. `queries.rs`
         self.spellings.apply(&mut tree);
 
         // Computes a common table once if it calls a function like `random`. `corrections.slt`
@@ -177,9 +177,9 @@ impl<'s> ScriptPasses<'s> {
             return planned;
         };
         // The query may select a column that a key of its groups determines. `inferences.slt`
-        relations.keeps_right_keys.store(true, Ordering::Relaxed);
+        relations.keeps_sound_keys.store(true, Ordering::Relaxed);
         let with_keys = self.text_values.plan(state, statement).await;
-        relations.keeps_right_keys.store(false, Ordering::Relaxed);
+        relations.keeps_sound_keys.store(false, Ordering::Relaxed);
         with_keys.or(planned)
     }
 
@@ -377,8 +377,8 @@ pub(crate) async fn physical_plan(
     let optimized = for_speed("like_pieces", optimized, like_pieces::replace_in_filters)?;
     let optimized = for_speed("decimals", optimized, decimals::replace_operators)?;
 
-    // Gives a NaN of an aggregate the bits of all others. Earlier, its projection would hide the
-    // aggregate from the rules for subqueries. `inferences.slt`
+    // Gives a NaN of an aggregate the bits of all others. It follows the rules for subqueries,
+    // from which its projection would hide the aggregate. `inferences.slt`
     let optimized = pass("nan_in_aggregates", optimized, nan::in_aggregates)?;
 
     // Computes the keys of a join below it, so that all workers make the same plan. It follows the
@@ -432,8 +432,8 @@ fn choose(plan: LogicalPlan, chooser: &Chooser, state: &SessionState) -> Result<
         join_order::order_joins(plan, chooser)
     })?;
 
-    // Makes a semi join of an inner one whose repeated rows vanish, as below `distinct`. Earlier,
-    // it would keep those joins from moving. `inferences.slt`
+    // Makes a semi join of an inner one whose repeated rows vanish, as below `distinct`. It
+    // follows `order_joins`, because a semi join cannot move. `inferences.slt`
     let semi_joins = Optimizer::with_rules(vec![Arc::new(ForgetKeys), Arc::new(EliminateJoin)]);
     let chosen = for_speed("eliminate_join", chosen, |plan| {
         semi_joins.optimize(plan, state, |_, _| {})

@@ -253,6 +253,11 @@ fn views_that_join_the_last_with_itself_read_their_table_once() {
     );
     let plan = files.answer(ONE_TASK, &format!("{views} explain {query}"));
     assert!(plan.contains("s0 once for 2 uses"), "{plan}");
+
+    let (first_views, _) = views.split_once("create view s9 ").unwrap();
+    let shadowing = "with s0 as (select 2 id) select v from s8 join s0 using (id)";
+    let answer = files.answer(ONE_TASK, &format!("{first_views} {shadowing}"));
+    assert_eq!(answer, format!("v|{}", 7 << 8));
 }
 
 #[test]

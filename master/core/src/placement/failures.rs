@@ -9,7 +9,7 @@ use vivat_shared::ids::{BlockId, WorkerId};
 
 /// A pair's failures are forgotten after this long without another one: five minutes.
 const MEMORY_MS: u64 = 300_000;
-/// So many failed copies are remembered by their blocks. Beyond that, a whole worker is at fault.
+/// So many failed copies are remembered by their blocks. Beyond that, only their pairs count.
 const COPIES_MAX: usize = 1_024;
 
 /// The leader's soft state about transfers that have failed.

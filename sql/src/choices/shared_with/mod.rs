@@ -32,6 +32,7 @@ use datafusion::logical_expr::{
 use self::copies::{Copies, is_copy};
 pub(crate) use self::narrow::narrow_tables;
 pub(crate) use self::subqueries::SubqueriesInTurn;
+use super::expressions::has_failing_column;
 use super::{Chooser, Rule};
 use crate::trees::RewritePlan;
 
@@ -75,7 +76,8 @@ pub(crate) fn share_tables(
 fn saves_work(copies: &Copies, chooser: &Chooser, optimize: Optimize<'_>) -> bool {
     // One reader without a filter needs all rows anyway. But it may not need a column that fails
     // in the rows that another reader drops.
-    if copies.filtered == copies.count || copies.may_be_guarded {
+    let is_guarded = copies.filtered > 0 && has_failing_column(&copies.plan);
+    if copies.filtered == copies.count || is_guarded || copies.may_be_guarded {
         return false;
     }
     let read_rows = read_rows(&copies.plan, chooser);

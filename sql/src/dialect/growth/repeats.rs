@@ -97,7 +97,21 @@ impl Views {
                     tables.insert(0, table.clone());
                 }
             }
-            build::put_below_with(query, tables);
+            // DataFusion refuses a table of `with` inside another one of its name.
+            let mut with_views = query.clone();
+            build::put_below_with(&mut with_views, tables.clone());
+            let mut declared = Declared(Vec::new());
+            let _ = walk::visit_mut(&mut with_views, &mut declared);
+            let is_unique = |table: &Cte| {
+                let names = declared.0.iter();
+                names
+                    .filter(|name| **name == table.alias.name.value)
+                    .count()
+                    == 1
+            };
+            if tables.iter().all(is_unique) {
+                *query = with_views;
+            }
         }
         self.0.extend(created.map(|table| View { table, copies }));
     }
@@ -106,5 +120,17 @@ impl Views {
         self.0
             .iter()
             .find(|view| view.table.alias.name.value == name)
+    }
+}
+
+/// Collects the names of all tables of `with`.
+struct Declared(Vec<String>);
+
+impl VisitorMut for Declared {
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        let tables = query.with.iter().flat_map(|with| &with.cte_tables);
+        self.0
+            .extend(tables.map(|table| table.alias.name.value.clone()));
+        ControlFlow::Continue(())
     }
 }

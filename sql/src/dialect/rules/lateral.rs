@@ -20,7 +20,6 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::dialect::syntax::engine_errors::CORRELATED;
 use crate::trees::{RewritePlan, RewriteTree};
 
 #[derive(Debug)]
@@ -45,7 +44,11 @@ impl AnalyzerRule for InlineLateral {
             LogicalPlan::Join(join)
                 if is_lateral(&join.right) && has_own(&join.right, &keeps_duplicates) =>
             {
-                plan_err!("{CORRELATED}")
+                plan_err!(
+                    "`distinct` in a lateral subquery must list the columns that it compares with \
+                     the outer row, unless it compares a plain column by `=`: list them, or move \
+                     `distinct` to the outer query"
+                )
             }
             _ => Ok(Transformed::no(plan)),
         })?;
@@ -53,21 +56,21 @@ impl AnalyzerRule for InlineLateral {
     }
 }
 
-/// Returns true for a `distinct` over rows that a lateral subquery chooses by more than equal
-/// columns. DataFusion would add the tested columns to its keys.
+/// Returns true for a `distinct` that would keep duplicates. DataFusion adds to its keys the
+/// columns that a lateral subquery compares with the outer row.
 fn keeps_duplicates(plan: &LogicalPlan) -> bool {
-    let is_loose = |test: &Expr| {
-        let is_plain = |side: &Expr| is_column(side) || !side.any_column_refs();
-        let is_key = matches!(test, Expr::BinaryExpr(sides)
-            if sides.op == Operator::Eq && is_plain(&sides.left) && is_plain(&sides.right));
-        test.contains_outer() && test.any_column_refs() && !is_key
+    let is_kept = |column: &&Column| plan.schema().has_column_with_unqualified_name(&column.name);
+    let adds_key = |test: &Expr| {
+        let has_one_value = matches!(test, Expr::BinaryExpr(sides) if sides.op == Operator::Eq
+            && tells_column(&sides.left) && tells_column(&sides.right));
+        test.contains_outer() && !has_one_value && !test.column_refs().iter().all(is_kept)
     };
     let is_distinct = matches!(plan, LogicalPlan::Distinct(_))
         || matches!(plan, LogicalPlan::Aggregate(groups) if groups.aggr_expr.is_empty());
     is_distinct
         && has_own(plan, &|below| {
             matches!(below, LogicalPlan::Filter(filter)
-                if split_conjunction(&filter.predicate).into_iter().any(is_loose))
+                if split_conjunction(&filter.predicate).into_iter().any(adds_key))
         })
 }
 
@@ -80,10 +83,14 @@ fn has_own(plan: &LogicalPlan, test: &dyn Fn(&LogicalPlan) -> bool) -> bool {
     }
 }
 
-fn is_column(key: &Expr) -> bool {
+/// Returns true if the value of an expression tells that of its column, or if it has none.
+fn tells_column(key: &Expr) -> bool {
     match key {
-        Expr::Cast(cast) => is_column(&cast.expr),
-        other => other.try_as_col().is_some(),
+        Expr::Cast(cast) => tells_column(&cast.expr),
+        Expr::ScalarFunction(call) if matches!(call.name(), "plus" | "minus") => {
+            call.args.iter().all(tells_column) && !call.args.iter().all(Expr::any_column_refs)
+        }
+        other => other.try_as_col().is_some() || !other.any_column_refs(),
     }
 }
 

@@ -73,8 +73,9 @@ fn forget(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 pub(crate) struct SoundRelations {
     /// The next call comes from this planner's own request to DataFusion.
     is_delegating: AtomicBool,
-    /// A released query may select such a column without grouping by it.
-    pub(crate) keeps_right_keys: AtomicBool,
+    /// If set, the keys that do hold stay. A query may then select such a column without grouping
+    /// by it, as former releases allow.
+    pub(crate) keeps_sound_keys: AtomicBool,
 }
 
 impl RelationPlanner for SoundRelations {
@@ -88,7 +89,7 @@ impl RelationPlanner for SoundRelations {
         }
         let mut plan = context.plan(relation)?;
         if !plan.schema().functional_dependencies().is_empty()
-            && (!self.keeps_right_keys.load(Ordering::Relaxed)
+            && (!self.keeps_sound_keys.load(Ordering::Relaxed)
                 || plan.exists(|operator| Ok(infers_wrong_key(operator)))?)
         {
             plan = plan.rewrite_up_with_subqueries(forget)?.data;

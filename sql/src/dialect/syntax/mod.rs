@@ -5,7 +5,7 @@ mod by_key;
 mod catalog;
 mod copy;
 mod divisions;
-pub(super) mod engine_errors;
+mod engine_errors;
 mod error;
 pub(crate) mod names;
 mod parse;

@@ -149,7 +149,7 @@ fn name_items(items: &mut [SelectItem]) {
         SelectItem::UnnamedExpr(expr) => Some(column_name(expr)?.to_string()),
         _ => None,
     });
-    let columns: HashSet<String> = columns.collect();
+    let mut columns: HashSet<String> = columns.collect();
     let mut items: Vec<_> = items.iter_mut().collect();
     // Plain columns keep their names.
     items.sort_by_key(|item| !matches!(item, SelectItem::UnnamedExpr(Expr::Identifier(_))));
@@ -159,7 +159,7 @@ fn name_items(items: &mut [SelectItem]) {
         };
         if !walk::has_expr(expr, macros::is_call)
             && !walk::has_expr(expr, is_lookup)
-            && !(matches!(expr, Expr::Subquery(_)) && columns.contains(&derived_name(expr)))
+            && subquery_column(expr).is_none_or(|name| columns.insert(name.to_string()))
             && taken.insert(derived_name(expr).to_lowercase())
         {
             continue;
@@ -190,6 +190,17 @@ fn is_lookup(expr: &Expr) -> bool {
     })
 }
 
+/// Returns the name of a subquery that selects a plain column. It clashes with that of any table.
+fn subquery_column(expr: &Expr) -> Option<&Ident> {
+    let Expr::Subquery(query) = expr else {
+        return None;
+    };
+    match query.body.as_select()?.projection.as_slice() {
+        [SelectItem::UnnamedExpr(item)] => column_name(item),
+        _ => None,
+    }
+}
+
 fn column_name(expr: &Expr) -> Option<&Ident> {
     match expr {
         Expr::Identifier(name) => Some(name),
@@ -217,12 +228,10 @@ fn derived_name(expr: &Expr) -> String {
         {
             // A subquery is named after its item, which may include the names of its tables.
             (select.selection, query.order_by, query.limit_clause) = (None, None, None);
-            if let [SelectItem::UnnamedExpr(item)] = select.projection.as_slice() {
-                if let Some(name) = column_name(item) {
-                    *part = Expr::Identifier(name.clone());
-                } else if item.to_string().eq_ignore_ascii_case("count(*)") {
-                    *part = item.clone();
-                }
+            if let [SelectItem::UnnamedExpr(item)] = select.projection.as_slice()
+                && item.to_string().eq_ignore_ascii_case("count(*)")
+            {
+                *part = item.clone();
             }
         } else if let Expr::BinaryOp { op, .. } = part
             && *op == BinaryOperator::DuckIntegerDivide
