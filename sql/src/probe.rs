@@ -5,8 +5,6 @@
 use datafusion::common::Result;
 use datafusion::prelude::SessionContext;
 
-use crate::choices::Rule;
-
 /// What a thread hands to the thread of its attempt.
 pub(crate) struct Inherited;
 
@@ -44,7 +42,7 @@ pub(crate) fn in_place<T, R>(_name: &str, tree: &mut T, rewrite: impl FnOnce(&mu
 }
 
 /// Notes that a rule of `choices` has applied.
-pub(crate) fn note_choice(_rule: Rule) {}
+pub(crate) fn note_choice(_rule: impl ToString + Copy) {}
 
 /// Returns the session that plans a query. The search watches its rules, and may remove some.
 pub(crate) fn session(session: SessionContext) -> SessionContext {

@@ -87,6 +87,11 @@ pub enum SnapshotError {
 type Decode = fn(&[u8]) -> Result<(State, &[u8]), postcard::Error>;
 
 impl State {
+    /// Gives new datasets numbers above this one. Only a restore calls it, before there is a log.
+    pub fn skip_datasets_up_to(&mut self, number: u64) {
+        self.directory.skip_up_to(number);
+    }
+
     /// Returns a hash of the whole state, to compare snapshots.
     #[must_use]
     pub fn whole_hash(&self) -> u64 {

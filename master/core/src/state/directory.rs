@@ -49,15 +49,6 @@ struct Output {
     blocks: u64,
 }
 
-impl super::State {
-    /// Gives new datasets numbers above this one. Only a restore calls it, before there is a log.
-    pub fn skip_datasets_up_to(&mut self, number: u64) {
-        if number > self.directory.last {
-            self.directory.skip(number - self.directory.last);
-        }
-    }
-}
-
 impl Directory {
     /// Returns a dataset, open or sealed.
     #[must_use]
@@ -199,6 +190,13 @@ impl Directory {
         let first = self.last + 1;
         self.last += numbers;
         self.skipped.push(first..=self.last);
+    }
+
+    /// Skips all ids up to this number.
+    pub(crate) fn skip_up_to(&mut self, number: u64) {
+        if number > self.last {
+            self.skip(number - self.last);
+        }
     }
 
     /// Returns the ids that were skipped when a backup was restored. Blocks with these dataset ids

@@ -1,7 +1,8 @@
 //! Hides from a join that its second input is sorted.
 //!
-//! If one input is sorted by `a` and the other by `b`, DataFusion takes the joined rows to be sorted
-//! by `a, b`. They are not if `a` repeats. A later sort is then dropped, and a group is given twice.
+//! If one input is sorted by `a` and the other by `b`, DataFusion takes the joined rows to be
+//! sorted by `a, b`. They are not if `a` repeats. A later sort is then dropped, and a group is
+//! given twice.
 //!
 //! ```text
 //! HashJoin              HashJoin

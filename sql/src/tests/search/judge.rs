@@ -28,8 +28,9 @@ const WORK_FACTOR: u64 = 100;
 const WORK_MIN: u64 = 100;
 
 static VALUE_ERRORS: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new("(?i)divide by zero|overflow|cannot cast|can't cast|negative (substring|count)|too large to store|out of range")
-        .unwrap()
+    let errors = "(?i)divide by zero|overflow|cannot cast|can't cast|negative (substring|count)|\
+        too large to store|out of range";
+    Regex::new(errors).unwrap()
 });
 /// The refusals with advice that the manual describes.
 static REFUSALS: LazyLock<Regex> = LazyLock::new(|| {

@@ -19,7 +19,6 @@ use datafusion::prelude::SessionContext;
 use parking_lot::Mutex;
 use vivat_engine::CancelFlag;
 
-use crate::choices::Rule;
 use crate::trees::Plan;
 
 /// The rules of the two optimizers without which some query cannot run.
@@ -80,7 +79,7 @@ fn note(pass: &str, has_changed: bool) {
     }
 }
 
-pub(crate) fn note_choice(rule: Rule) {
+pub(crate) fn note_choice(rule: impl ToString + Copy) {
     note(&rule.to_string(), true);
 }
 

@@ -330,7 +330,9 @@ fn integer(value: Option<&str>) -> Option<i64> {
 
 /// Returns the first lines of the log of a Delta table.
 fn delta_head(columns: usize) -> String {
-    let field = |name: &str, of: &Value| json!({"name": name, "type": of, "nullable": true, "metadata": {}});
+    fn field(name: &str, of: &Value) -> Value {
+        json!({"name": name, "type": of, "nullable": true, "metadata": {}})
+    }
     let (long, string) = (json!("long"), json!("string"));
     let types = [
         long.clone(),

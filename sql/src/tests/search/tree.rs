@@ -12,7 +12,8 @@ pub(super) struct Node {
     pub(super) alternative: &'static Alternative,
     pub(super) parts: Vec<Part>,
     pub(super) children: Vec<Node>,
-    /// The name of the `with` or the view that it defines. Its only child of the rule [`QUERY`] has the rows.
+    /// The name of the `with` or the view that it defines. Its only child of the rule [`QUERY`] has
+    /// the rows.
     pub(super) name: Option<String>,
     /// The aliases of the tables that its columns, and those of the other side, may come from.
     pub(super) aliases: Aliases,
