@@ -525,3 +525,19 @@ fn failed_copy_is_not_repeated_because_another_block_has_failed_between_the_othe
     view.failures.note(WorkerId(2), WorkerId(3), 0);
     assert_eq!(ends(&copies(runner.state(), &view)), [(2, 3)]);
 }
+
+#[test]
+fn silent_command_is_given_up_once_the_disk_of_its_worker_has_failed() {
+    let mut runner = started(&[
+        "register alpha; register beta; submit job reducers=1",
+        PLANNED,
+        "assign worker-1 job-1.0.0.map-0",
+    ]);
+    let rescues = "rescues worker-1=9c worker-2=9c job-1.0.0.map-0.1=0:0:0:0";
+    for (disk, is_given_up) in [("", false), ("disk=hangs ", true)] {
+        let beat = format!("beat worker-1 {disk}job-1.0.0.map-0.1=25000:command");
+        let orders = run(&mut runner, &format!("{beat}; judge-health; {rescues}"));
+        let abandons = orders.contains("worker-1 abandons job-1.0.0.map-0.1");
+        assert_eq!(abandons, is_given_up, "{orders}");
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use vivat_shared::health::{STALLED_AFTER_MS, Stillness};
+use vivat_shared::health::{STALLED_AFTER_MS, Stillness, Wait};
 use vivat_shared::ids::{AttemptId, JobId, WorkerEpoch, WorkerId};
 
 use super::Seen;
@@ -70,6 +70,12 @@ impl StillAttempts {
     pub(crate) fn is_still(&self, attempt: AttemptId) -> bool {
         self.get(attempt)
             .is_some_and(|stillness| stillness.waits_for.is_none())
+    }
+
+    /// Returns true if an attempt's command has been silent for a few seconds.
+    pub(crate) fn has_silent_command(&self, attempt: AttemptId) -> bool {
+        self.get(attempt)
+            .is_some_and(|stillness| stillness.waits_for == Some(Wait::Command))
     }
 
     /// Returns how long an attempt may be still before it has stalled.

@@ -148,13 +148,17 @@ struct RescueRun<'a> {
 
 impl<'a> RescueRun<'a> {
     /// Asks an unhealthy worker for the attempts that others can run. One that still makes progress
-    /// stays, unless nobody could fetch its result.
+    /// stays, unless nobody could fetch its result. A silent command may wait for the failed disk,
+    /// which has its folder. The worker keeps it if it has side effects.
     fn empty(&mut self, worker: &Worker) {
-        let is_cut_off = self.state.reliance().is_readable(worker.id) == Err(Objection::CutOff);
+        let readable = self.state.reliance().is_readable(worker.id);
+        let is_cut_off = readable == Err(Objection::CutOff);
+        let (still, has_bad_disk) = (&self.liveness.still, readable == Err(Objection::BadDisk));
         let mut has_others = BTreeMap::new();
         for &attempt in &worker.running {
             let is_stuck = !self.liveness.attempts.contains_key(&attempt)
-                || self.liveness.still.is_still(attempt);
+                || still.is_still(attempt)
+                || (has_bad_disk && still.has_silent_command(attempt));
             let Some(job) = self.state.job(attempt.job()) else {
                 continue;
             };

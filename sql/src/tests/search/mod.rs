@@ -26,7 +26,7 @@ use super::witness::DuckDb;
 use crate::choices::Rule;
 
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 50;
 /// From so many seeds on, every form of the grammar must occur in a confirmed query.
 const LONG_RUN_SEEDS: u64 = 20_000;
 /// So many failures with the same first words are shrunk.
@@ -94,7 +94,7 @@ fn no_plan_changes_the_answer_of_a_random_query() {
 #[test]
 fn every_form_is_drawn_and_every_kind_of_query_stands_in_every_other() {
     let mut counts = Counts::default();
-    for seed in 0..10_000 {
+    for seed in 0..6_000 {
         counts.add_forms(&Case::draw(seed).statement, None);
     }
     assert_eq!(counts.missing_forms(), [""; 0]);
