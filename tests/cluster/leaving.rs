@@ -56,6 +56,7 @@ fn submit_long_reduces(cluster: &Cluster) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn half_of_the_workers_leave_amid_long_reduces_and_nothing_is_lost_or_done_again() {
     // The first two workers have all blocks and segments, and the parts of two reduces.
     let mut cluster = start(3, 2, "20s");

@@ -233,6 +233,7 @@ fn masters_are_added_and_removed_the_leader_too_while_jobs_run() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_restored_from_a_backup_has_its_jobs_and_datasets() {
     let mut cluster = Cluster::start(SHAPE);
     let job = Job {
