@@ -22,7 +22,7 @@
 //! - `task/` makes a step of it all, and runs its plan attempt and its tasks.
 //! - `inspect.rs` asks about DataFusion's plans and expressions, and `trees.rs` rewrites them.
 //! - `probe.rs` has the points at which the search of queries steers and watches the engine.
-//! - `leaf.rs` makes operators of streams.
+//! - `leaf.rs` makes operators of streams, and `facts.rs` changes what DataFusion knows of rows.
 //! - `stored.rs` encodes what these hand to one another.
 //! - `sink/` encodes the result.
 

@@ -22,7 +22,7 @@ use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceC
 /// A physical operator, with all below it.
 pub(crate) type Plan = Arc<dyn ExecutionPlan>;
 
-type Rewritten<T> = Result<Transformed<T>>;
+pub(crate) type Rewritten<T> = Result<Transformed<T>>;
 
 /// Returns an operator with other inputs. The operator keeps its state, such as a dynamic filter.
 pub(crate) fn with_inputs(plan: Plan, inputs: Vec<Plan>) -> Result<Plan> {

@@ -11,6 +11,7 @@
 
 pub(crate) mod coercion;
 pub(crate) mod growth;
+pub(crate) mod hooks;
 pub(crate) mod passes;
 pub(crate) mod rules;
 pub(crate) mod syntax;

@@ -38,12 +38,11 @@ use datafusion::sql::sqlparser::tokenizer::Location;
 use futures_util::FutureExt;
 
 use super::growth::{fences, filters, formulas, pins, repeats};
-use super::rules::join_orders::JoinOrders;
-use super::rules::unique_keys::{self, ForgetKeys, SoundRelations};
+use super::rules::unique_keys::{self, SoundRelations, forget_keys};
 use super::rules::{
     correlated_in, day_shifts, decimals, distinct_keys, durations, extremes, grouping_sets, guards,
-    inherited_order, integers, join_keys, joins, lateral, like_pieces, logarithms, lookups,
-    lost_orders, mixed_orders, moving_frames, multisets, nan, nested_order, operands,
+    inherited_order, integers, join_keys, join_orders, joins, lateral, like_pieces, logarithms,
+    lookups, lost_orders, mixed_orders, moving_frames, multisets, nan, nested_order, operands,
     ordered_lists, random_keys, result_names, running, shifted_sums, sort_columns, times, zeros,
 };
 use super::syntax::names::Spellings;
@@ -51,13 +50,14 @@ use super::syntax::rewrite::volatile::VolatileTables;
 use super::syntax::rewrite::{self, precedence, scopes};
 use super::syntax::{Parsed, Refusal, TableName, tables};
 use super::text_values::TextValues;
-use super::{coercion, walk};
+use super::{coercion, hooks, walk};
+use crate::choices::shared_with::subqueries_in_turn;
 use crate::choices::{
     Chooser, distinct_pairs, join_order, keys_first, or_union, range_join, rollup_once, shared_with,
 };
-use crate::differences::{DisguiseWatches, RestoreWatches, Suspects, watching_rule};
+use crate::differences::{Suspects, disguise_watches, restore_watches, watching_rule};
 use crate::functions::PIN;
-use crate::functions::replacements::PlainDollars;
+use crate::functions::replacements::keep_dollars;
 use crate::probe::{for_speed, in_place, pass};
 use crate::tuning::Tuning;
 
@@ -229,54 +229,56 @@ pub(crate) fn prepare(plan: LogicalPlan) -> Result<LogicalPlan> {
 /// Adds our passes to DataFusion's analyzer.
 pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     // The rewrites of single expressions share one traversal, before DataFusion coerces types.
+    let mut add = |name, rule| session.register_function_rewrite(hooks::expression(name, rule));
 
     // Corrects the days between dates, and the minutes of a duration. It precedes
-    // `CheckedArithmetic`, whose call hides those days from estimates. `answers.slt`
-    session.register_function_rewrite(Arc::new(durations::Durations))?;
+    // `checked_arithmetic`, whose call hides those days from estimates. `answers.slt`
+    add("durations", durations::correct)?;
     // Orders structs and lists in windows and aggregates. `answers.slt`
-    session.register_function_rewrite(Arc::new(nested_order::NestedOrder))?;
+    add("nested_order", nested_order::in_calls)?;
     // Makes an overflow of `+`, `-` or `*` an error. `stages.rs`
-    session.register_function_rewrite(Arc::new(integers::CheckedArithmetic))?;
+    add("checked_arithmetic", integers::check_arithmetic)?;
     // Makes `log(1000)` exactly 3. `corrections.slt`
-    session.register_function_rewrite(Arc::new(logarithms::WholeLogarithms))?;
+    add("whole_logarithms", logarithms::make_whole)?;
     // Keeps a `$` that names no group in the replacement of `regexp_replace`. `regexp.slt`
-    session.register_function_rewrite(Arc::new(PlainDollars))?;
+    add("plain_dollars", keep_dollars)?;
     // Gives all computed NaNs the same bits, so that they compare alike. `corrections.slt`
-    session.register_function_rewrite(Arc::new(nan::OneNan))?;
+    add("one_nan", nan::in_formulas)?;
     // Makes 0 and -0 one value in windows and aggregates. `order.slt`
-    session.register_function_rewrite(Arc::new(zeros::OneZero))?;
+    add("one_zero", zeros::in_calls)?;
     // Keeps nulls out of a subquery whose condition repeats its `in`. `order.slt`
-    session.register_function_rewrite(Arc::new(correlated_in::CorrelatedIn))?;
+    add("correlated_in", correlated_in::keep_nulls_out)?;
 
     // The rules for whole operators run after DataFusion has coerced types.
+    let add = |name, rule| session.add_analyzer_rule(hooks::logical(name, rule));
 
     // Keeps the sort keys that `scopes` has added from telling distinct rows apart. `order.slt`
-    session.add_analyzer_rule(Arc::new(distinct_keys::LeastSortKeys));
+    add("least_sort_keys", distinct_keys::take_least);
     // Runs `from t, unnest(tags)`, of which DataFusion cannot make a join. `corrections.slt`
-    session.add_analyzer_rule(Arc::new(lateral::InlineLateral));
+    add("inline_lateral", lateral::inline);
     // Gives correlated subqueries the shape of which DataFusion makes a join. `lookups.slt`
-    session.add_analyzer_rule(Arc::new(lookups::AggregateLookups));
+    add("aggregate_lookups", lookups::add_aggregates);
     // Lets `except all` and `intersect all` count equal rows. `corrections.slt`
-    session.add_analyzer_rule(Arc::new(multisets::CountCopies));
-    // Gives structs and lists one order. It precedes `InheritOrder`, which copies sort keys.
+    add("count_copies", multisets::count_copies);
+    // Gives structs and lists one order. It precedes `inherit_order`, which copies sort keys.
     // `answers.slt`
-    session.add_analyzer_rule(Arc::new(nested_order::NestedOrder));
-    // Computes a key like `random()` once. It precedes `InheritOrder`, too. `answers.slt`
-    session.add_analyzer_rule(Arc::new(random_keys::RandomKeys));
+    add("nested_order", nested_order::in_operators);
+    // Computes a key like `random()` once. It precedes `inherit_order`, too. `answers.slt`
+    add("random_keys", random_keys::compute_once);
     // Makes 0 and -0 one value in sorts. `search/mod.rs`
-    session.add_analyzer_rule(Arc::new(zeros::OneZero));
-    // Hands the order of a subquery to calls like `first`. It follows `AggregateLookups`, which
-    // adds such calls, and `OneZero`, whose sort keys it copies. `order.slt`
-    session.add_analyzer_rule(Arc::new(inherited_order::InheritOrder));
-    // Lets calls of `string_agg` have different orders. It follows `InheritOrder`, which gives an
+    add("one_zero", zeros::in_sorts);
+    // Hands the order of a subquery to calls like `first`. It follows `aggregate_lookups`, which
+    // adds such calls, and `one_zero`, whose sort keys it copies. `order.slt`
+    add("inherit_order", inherited_order::hand_on);
+    // Lets calls of `string_agg` have different orders. It follows `inherit_order`, which gives an
     // order to the calls that have none. `order.slt`
-    session.add_analyzer_rule(Arc::new(mixed_orders::MixedOrders));
+    add("mixed_orders", mixed_orders::allow);
     // Computes an aggregate over a window from the rows of its frame alone. `order.slt`
-    session.add_analyzer_rule(Arc::new(moving_frames::MovingFrames));
+    add("moving_frames", moving_frames::wrap_aggregates);
     // Keeps the sort above a running `min` or `max`. `corrections.slt`
-    session.add_analyzer_rule(Arc::new(extremes::UnsortedExtremes));
+    add("unsorted_extremes", extremes::hide_orders);
     // Makes an overflow of `sum` an error. `stages.rs`
-    session.add_analyzer_rule(Arc::new(integers::CheckedSums));
+    add("checked_sums", integers::check_sums);
     Ok(())
 }
 
@@ -298,8 +300,8 @@ pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             continue;
         }
         // Keeps rules from dropping keys of sorts and groups. `inferences.slt`
-        if ForgetKeys::READERS.contains(&rule.name()) {
-            rules.push(Arc::new(ForgetKeys));
+        if unique_keys::READERS.contains(&rule.name()) {
+            rules.push(hooks::logical("forget_keys", forget_keys));
         }
         let is_simplifier = rule.name() == SimplifyExpressions::new().name();
         let moves_filters = rule.name() == PushDownFilter::new().name();
@@ -308,12 +310,12 @@ pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         // those must see them, and so must the rule that moves filters. `differences.rs`,
         // `search/mod.rs`
         if moves_filters {
-            rules.push(Arc::new(RestoreWatches));
+            rules.push(hooks::logical("restore_watches", restore_watches));
         }
         // Keeps two more rules from looking through fences. `growth.rs`
         rules.push(fences::guard(rule));
         if is_simplifier {
-            rules.push(Arc::new(DisguiseWatches));
+            rules.push(hooks::logical("disguise_watches", disguise_watches));
         }
     }
     rules
@@ -434,9 +436,9 @@ fn choose(plan: LogicalPlan, chooser: &Chooser, state: &SessionState) -> Result<
 
     // Makes a semi join of an inner one whose repeated rows vanish, as below `distinct`. It
     // follows `order_joins`, because a semi join cannot move. `inferences.slt`
-    let semi_joins = Optimizer::with_rules(vec![Arc::new(ForgetKeys), Arc::new(EliminateJoin)]);
+    let semi_joins = Optimizer::with_rules(vec![Arc::new(EliminateJoin)]);
     let chosen = for_speed("eliminate_join", chosen, |plan| {
-        semi_joins.optimize(plan, state, |_, _| {})
+        semi_joins.optimize(forget_keys(plan)?.data, state, |_, _| {})
     })?;
 
     // Makes hash joins of a join on an `or` of equalities. `joins.slt`
@@ -465,18 +467,21 @@ pub(crate) fn physical_rules(tuning: Tuning) -> Vec<Arc<dyn PhysicalOptimizerRul
             // Shuffles both sides of a join whose broadcast would be wrong or slow across tasks. It
             // follows the rule that chooses broadcasts, and precedes those that add the shuffles.
             // `stages.rs`, `wide.rs`
-            rules.extend([rule, Arc::new(joins::HashInstead(tuning))]);
+            let shuffle = move |plan| joins::hash_instead(plan, tuning);
+            rules.extend([rule, hooks::physical("hash_instead", shuffle)]);
         } else if rule.name() == EnsureRequirements::new().name() {
             // Keeps the sorts above a join of two sorted inputs. `inferences.slt`
-            rules.extend([Arc::new(JoinOrders::Hide), rule, Arc::new(JoinOrders::Show)]);
+            let hide = hooks::physical("hide_join_orders", join_orders::hide);
+            let show = hooks::physical("show_join_orders", join_orders::show);
+            rules.extend([hide, rule, show]);
         } else {
             rules.push(rule);
         }
     }
 
     // Sorts a union again whose order DataFusion has lost. `answers.slt`
-    rules.push(Arc::new(lost_orders::RestoreOrders));
+    rules.push(hooks::physical("restore_orders", lost_orders::restore));
     // Computes the subqueries of a materialized table before its readers. `shared_with.slt`
-    rules.push(Arc::new(shared_with::SubqueriesInTurn));
+    rules.push(hooks::physical("subqueries_in_turn", subqueries_in_turn));
     rules
 }

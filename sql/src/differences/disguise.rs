@@ -7,20 +7,18 @@
 //! divide(k, 2) not in (...)   =>   cast(k / 2 as its own type) not in (...)
 //! ```
 //!
-//! The cast's field has the name of the difference, so [`RestoreWatches`] can undo this. Two rules
+//! The cast's field has the name of the difference, so [`restore_watches`] can undo this. Two rules
 //! must see the real watches. The simplifier would drop such a cast, or fold it without a remark.
 //! The rule that moves filters would test it before a call that guards it, as in
 //! `abs(k) > 1 and 7 / k > 1`.
 
 use datafusion::arrow::datatypes::Field;
-use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, LogicalPlan, Operator};
-use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
 use super::expressions::Watch;
 use super::kinds::Difference;
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 /// The differences whose watches can stand where the query itself has no call.
 const DISGUISED: [Difference; 7] = [
@@ -34,39 +32,13 @@ const DISGUISED: [Difference; 7] = [
 ];
 
 /// Replaces watches by casts that change no type.
-#[derive(Debug)]
-pub(crate) struct DisguiseWatches;
-
-impl OptimizerRule for DisguiseWatches {
-    fn name(&self) -> &str {
-        "disguise_watches"
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        _: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        rewrite_everywhere(plan, disguise)
-    }
+pub(crate) fn disguise_watches(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    rewrite_everywhere(plan, disguise)
 }
 
-/// Turns the casts of [`DisguiseWatches`] back into watches.
-#[derive(Debug)]
-pub(crate) struct RestoreWatches;
-
-impl OptimizerRule for RestoreWatches {
-    fn name(&self) -> &str {
-        "restore_watches"
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        _: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        rewrite_everywhere(plan, restore)
-    }
+/// Turns the casts of [`disguise_watches`] back into watches.
+pub(crate) fn restore_watches(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    rewrite_everywhere(plan, restore)
 }
 
 /// Rewrites every expression of a plan. No schema changes, because a watch and its cast have the
@@ -74,7 +46,7 @@ impl OptimizerRule for RestoreWatches {
 fn rewrite_everywhere(
     plan: LogicalPlan,
     rewrite: fn(Expr) -> Transformed<Expr>,
-) -> Result<Transformed<LogicalPlan>> {
+) -> Rewritten<LogicalPlan> {
     plan.rewrite_up_with_subqueries(|operator| {
         operator.rewrite_expressions(|expr| expr.rewrite_up(|part| Ok(rewrite(part))))
     })

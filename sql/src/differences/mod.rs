@@ -6,7 +6,7 @@
 //!
 //! A watch is a call, and DataFusion plans calls differently from casts and operators. `disguise`
 //! and `bounds` make up for that, and so do the dialect's rules for keys (`join_keys`, `lookups`).
-//! `tests/random.rs` compares the answers with and without watches.
+//! The search of queries has watched expressions in each of those places.
 
 mod average;
 mod bounds;
@@ -19,7 +19,7 @@ mod suspects;
 mod values;
 
 pub(crate) use self::bounds::with_unwatched_bounds;
-pub(crate) use self::disguise::{DisguiseWatches, RestoreWatches};
+pub(crate) use self::disguise::{disguise_watches, restore_watches};
 pub(crate) use self::expressions::{has_watch, is_watch, watching_rule};
 pub(crate) use self::json::WatchedJson;
 pub(crate) use self::kinds::{Difference, forget_notes};

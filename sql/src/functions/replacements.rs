@@ -6,14 +6,13 @@ use std::sync::{Arc, LazyLock};
 
 use datafusion::arrow::array::StringBuilder;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{ColumnarValue, Expr, ExprSchemable, Volatility, cast, create_udf};
 use regex::{Captures, Regex};
 
 use super::{LastParsed, all_texts};
+use crate::trees::Rewritten;
 
 /// What may mean something else than itself. A capture has the name or number of a group.
 static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {
@@ -21,39 +20,25 @@ static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {
         .expect("the pattern is a constant")
 });
 
-#[derive(Debug)]
-pub(crate) struct PlainDollars;
-
-impl FunctionRewrite for PlainDollars {
-    fn name(&self) -> &str {
-        "plain_dollars"
+pub(crate) fn keep_dollars(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
+    if let Expr::ScalarFunction(call) = &mut expr
+        && call.name() == "regexp_replace"
+        && let [_, pattern, replacement, ..] = call.args.as_mut_slice()
+        && let Ok(data_type) = replacement.get_type(schema)
+        && data_type.is_string()
+    {
+        let function = create_udf(
+            "replacement",
+            vec![DataType::Utf8; 2],
+            DataType::Utf8,
+            Volatility::Immutable,
+            Arc::new(translate_all),
+        );
+        let texts = [&*pattern, &*replacement].map(|text| cast(text.clone(), DataType::Utf8));
+        *replacement = cast(function.call(texts.into()), data_type);
+        return Ok(Transformed::yes(expr));
     }
-
-    fn rewrite(
-        &self,
-        mut expr: Expr,
-        schema: &DFSchema,
-        _: &ConfigOptions,
-    ) -> Result<Transformed<Expr>> {
-        if let Expr::ScalarFunction(call) = &mut expr
-            && call.name() == "regexp_replace"
-            && let [_, pattern, replacement, ..] = call.args.as_mut_slice()
-            && let Ok(data_type) = replacement.get_type(schema)
-            && data_type.is_string()
-        {
-            let function = create_udf(
-                "replacement",
-                vec![DataType::Utf8; 2],
-                DataType::Utf8,
-                Volatility::Immutable,
-                Arc::new(translate_all),
-            );
-            let texts = [&*pattern, &*replacement].map(|text| cast(text.clone(), DataType::Utf8));
-            *replacement = cast(function.call(texts.into()), data_type);
-            return Ok(Transformed::yes(expr));
-        }
-        Ok(Transformed::no(expr))
-    }
+    Ok(Transformed::no(expr))
 }
 
 fn translate_all(arguments: &[ColumnarValue]) -> Result<ColumnarValue> {

@@ -35,12 +35,13 @@ mod tests {
     use datafusion::prelude::SessionContext;
 
     use super::*;
-    use crate::dialect::rules::inherited_order::InheritOrder;
+    use crate::dialect::hooks;
+    use crate::dialect::rules::inherited_order::hand_on;
 
     #[tokio::test]
     async fn plan_that_breaks_ties_by_arrival_is_volatile() {
         let session = SessionContext::new();
-        session.add_analyzer_rule(Arc::new(InheritOrder));
+        session.add_analyzer_rule(hooks::logical("inherit_order", hand_on));
         let rows = "select * from range(9) order by value % 2 limit 5";
         for (call, expected) in [("array_agg", true), ("sum", false)] {
             let query = format!("select {call}(value) from ({rows})");

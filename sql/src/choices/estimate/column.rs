@@ -3,9 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use datafusion::arrow::array::Array;
-use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator, ident};
+use datafusion::logical_expr::{Expr, ExprSchemable, ident};
 
 use super::profile::{Profile, Range, number};
 use super::{Estimate, whole};
@@ -38,7 +38,6 @@ pub(super) struct Formulas {
 pub(super) enum Source {
     Stored(Arc<ScannedTable>, String),
     Computed(Box<Expr>, Estimate),
-    United(Vec<ColumnEstimate>),
     Known(Profile),
 }
 
@@ -57,8 +56,6 @@ pub(super) struct ColumnEstimate {
     pub(super) distinct_max: f64,
     /// The range that filters have left.
     pub(super) narrowed: Option<Range>,
-    /// The share of rows that has passed the equalities and lists over this column alone.
-    pub(super) listed_share: f64,
 }
 
 impl ColumnEstimate {
@@ -71,7 +68,6 @@ impl ColumnEstimate {
             }),
             distinct_max: f64::INFINITY,
             narrowed: None,
-            listed_share: 1.0,
         }
     }
 
@@ -82,11 +78,6 @@ impl ColumnEstimate {
             .get_or_init(|| match &self.cached.source {
                 Source::Stored(scan, name) => self.stored_profile(scan, name),
                 Source::Computed(expr, input) => self.computed_profile(expr, input),
-                Source::United(columns) => columns
-                    .iter()
-                    .map(Self::profile)
-                    .reduce(unite)
-                    .unwrap_or(Profile::UNKNOWN),
                 Source::Known(profile) => *profile,
             });
         Profile {
@@ -99,7 +90,7 @@ impl ColumnEstimate {
     pub(super) fn range(&self) -> Option<Range> {
         let known = self.narrowed.or_else(|| match &self.cached.source {
             Source::Stored(scan, name) => stated_range(&scan.table, name),
-            Source::Computed(..) | Source::United(_) | Source::Known(_) => None,
+            Source::Computed(..) | Source::Known(_) => None,
         });
         known.or_else(|| self.profile().range)
     }
@@ -129,10 +120,9 @@ impl ColumnEstimate {
     }
 
     fn computed_profile(&self, expr: &Expr, input: &Estimate) -> Profile {
-        let range = computed_range(expr, input);
         let mut operands: Vec<_> = expr.column_refs().into_iter().collect();
         operands.sort();
-        let distinct = operands
+        let distinct: f64 = operands
             .into_iter()
             .map(|column| {
                 input
@@ -141,14 +131,8 @@ impl ColumnEstimate {
                     .distinct
             })
             .product();
-        let mut profile = Profile { distinct, range };
-
-        if range.is_none()
-            && let Some(sampled) = self.sampled_profile()
-        {
-            profile.distinct = profile.distinct.min(sampled.distinct);
-            profile.range = sampled.range;
-        }
+        let mut profile = self.sampled_profile().unwrap_or(Profile::UNKNOWN);
+        profile.distinct = profile.distinct.min(distinct);
         profile.within_range(&expr.get_type(&input.schema).unwrap_or(DataType::Null))
     }
 
@@ -172,7 +156,7 @@ impl ColumnEstimate {
                 Source::Computed(expr, input) => {
                     Formulas::new(std::slice::from_ref(expr.as_ref()), input)
                 }
-                Source::United(_) | Source::Known(_) => None,
+                Source::Known(_) => None,
             });
         formula.as_ref()
     }
@@ -246,78 +230,4 @@ fn is_measurable(expr: &Expr) -> bool {
 fn stated_range(table: &Table, column: &str) -> Option<Range> {
     let statistics = table.column_statistics(column)?;
     number(statistics.min_value.get_value()?).zip(number(statistics.max_value.get_value()?))
-}
-
-/// The inputs of a union are taken to share their values, as the years of one table do.
-fn unite(one: Profile, other: Profile) -> Profile {
-    Profile {
-        distinct: one.distinct.max(other.distinct),
-        range: one
-            .range
-            .zip(other.range)
-            .map(|(one, other)| (one.0.min(other.0), one.1.max(other.1))),
-    }
-}
-
-fn computed_range(expr: &Expr, input: &Estimate) -> Option<Range> {
-    let (left, operator, right) = match expr {
-        Expr::Column(_) => return input.column(expr).range(),
-        Expr::Alias(alias) => return computed_range(&alias.expr, input),
-        Expr::Literal(value, _) => return number(value).map(|value| (value, value)),
-        Expr::Cast(cast) => {
-            let (min, max) = computed_range(&cast.expr, input)?;
-            let from = cast.expr.get_type(&input.schema).ok()?;
-            let factor = ticks_per_day(cast.field.data_type())
-                .zip(ticks_per_day(&from))
-                .map_or(1.0, |(to, from)| to / from);
-            return cast
-                .field
-                .data_type()
-                .is_primitive()
-                .then_some((min * factor, max * factor));
-        }
-        Expr::BinaryExpr(binary) => (&*binary.left, binary.op, &*binary.right),
-        Expr::ScalarFunction(call) => match (call.name(), &call.args[..]) {
-            ("plus", [left, right]) => (left, Operator::Plus, right),
-            ("minus", [left, right]) => (left, Operator::Minus, right),
-            ("times", [left, right]) => (left, Operator::Multiply, right),
-            ("divide", [left, right]) => (left, Operator::Divide, right),
-            _ => return None,
-        },
-        _ => return None,
-    };
-
-    let (left, right) = (computed_range(left, input)?, computed_range(right, input)?);
-    let apply: fn(f64, f64) -> f64 = match operator {
-        Operator::Plus => |left, right| left + right,
-        Operator::Minus => |left, right| left - right,
-        Operator::Multiply => |left, right| left * right,
-        Operator::Divide | Operator::IntegerDivide if right.0 > 0.0 => |left, right| left / right,
-        Operator::Modulo if left.0 >= 0.0 && right.0 >= 1.0 => {
-            return Some((0.0, left.1.min(right.1 - 1.0)));
-        }
-        _ => return None,
-    };
-    let mut corners = [
-        apply(left.0, right.0),
-        apply(left.0, right.1),
-        apply(left.1, right.0),
-        apply(left.1, right.1),
-    ];
-    corners.sort_by(f64::total_cmp);
-    corners
-        .iter()
-        .all(|corner| corner.is_finite())
-        .then_some((corners[0], corners[3]))
-}
-
-fn ticks_per_day(data_type: &DataType) -> Option<f64> {
-    match data_type {
-        DataType::Date32 => Some(1.0),
-        DataType::Timestamp(TimeUnit::Second, _) => Some(86_400.0),
-        DataType::Timestamp(TimeUnit::Millisecond, _) | DataType::Date64 => Some(86_400e3),
-        DataType::Timestamp(TimeUnit::Microsecond, _) => Some(86_400e6),
-        DataType::Timestamp(TimeUnit::Nanosecond, _) => Some(86_400e9),
-        _ => None,
-    }
 }

@@ -76,7 +76,7 @@ impl Estimator<'_> {
         let input = match plan {
             LogicalPlan::TableScan(scan) => return self.scan(scan),
             LogicalPlan::Join(join) => return Some(self.join(join)),
-            LogicalPlan::Union(union) => return Some(self.union(union)),
+            LogicalPlan::Union(union) => return self.union(union),
             LogicalPlan::Values(values) => return Some(literals(values)),
             LogicalPlan::EmptyRelation(_) => return Some(Estimate::new(1.0, schema, Vec::new())),
             LogicalPlan::RecursiveQuery(_) => return None,
@@ -184,23 +184,12 @@ impl Estimator<'_> {
         Estimate::product(kept, &join.schema).with_rows(rows)
     }
 
-    fn union(&self, union: &Union) -> Estimate {
-        let inputs: Vec<_> = union
-            .inputs
-            .iter()
-            .map(|input| self.estimate(input))
-            .collect();
-        let columns = (0..union.schema.fields().len()).map(|index| {
-            let parts = inputs
-                .iter()
-                .filter_map(|input| input.columns.get(index).cloned());
-            ColumnEstimate::new(Source::United(parts.collect()))
-        });
-        Estimate::new(
-            inputs.iter().map(|input| input.rows).sum(),
-            &union.schema,
-            columns.collect(),
-        )
+    /// All inputs are taken to have the values of the largest, as the years of one table do.
+    fn union(&self, union: &Union) -> Option<Estimate> {
+        let inputs = Vec::from_iter(union.inputs.iter().map(|input| self.estimate(input)));
+        let rows = inputs.iter().map(|input| input.rows).sum();
+        let largest = inputs.iter().max_by_key(|input| input.rows())?;
+        Some(Estimate::new(rows, &union.schema, largest.columns.to_vec()))
     }
 }
 

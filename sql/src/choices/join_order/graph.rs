@@ -14,7 +14,7 @@ use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection};
 use crate::choices::expressions::{may_fail, may_overflow, without_overflow};
 use crate::trees::RewriteTree;
 
-/// The prefix of the column with which `InheritOrder` breaks ties.
+/// The prefix of the column with which `inherited_order.rs` breaks ties.
 const TIE_COLUMN: &str = "vivat:tie";
 
 /// Some tables of a graph, with a bit for each.

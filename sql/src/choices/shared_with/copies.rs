@@ -18,8 +18,6 @@ pub(super) struct Copies {
     pub(super) picks_among_ties: bool,
     /// How many readers have a filter that the optimizer would move to the scans of their copy.
     pub(super) filtered: usize,
-    /// How many have such a filter, or keys that would reach those scans.
-    pub(super) selective: usize,
     pub(super) count: usize,
     /// Some reader's condition may drop the rows for which a column of its copy would fail.
     pub(super) may_be_guarded: bool,
@@ -29,7 +27,6 @@ pub(super) struct Copies {
 #[derive(Default)]
 struct Selection {
     by_constants: FilteredColumns,
-    by_keys: FilteredColumns,
     /// All that any condition names. The optimizer derives further filters from such conditions.
     tested: FilteredColumns,
 }
@@ -223,21 +220,21 @@ impl Search {
         name: Option<&str>,
         selection: &Selection,
     ) -> Result<Subtree> {
+        let picks = picks_among_ties(plan);
         let mut subtree = Subtree {
             operators: 1,
             groups_or_joins: matches!(
                 plan,
                 LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) | LogicalPlan::Join(_)
             ),
-            picks_among_ties: picks_among_ties(plan),
-            holds_picker: picks_among_ties(plan),
+            picks_among_ties: picks,
+            holds_picker: picks,
             reads_round: false,
         };
         let inputs = plan.inputs();
         for input in &inputs {
             let mut below = Selection {
                 by_constants: filters::passed_on(plan, &selection.by_constants, input),
-                by_keys: filters::passed_on(plan, &selection.by_keys, input),
                 tested: filters::passed_on(plan, &selection.tested, input),
             };
             below.tested.extend(filters::tested(plan, input));
@@ -251,7 +248,6 @@ impl Search {
         }
         plan.apply_subqueries(|subquery| {
             let below = Selection {
-                by_keys: filters::looked_up(plan, subquery),
                 tested: FilteredColumns::from([0]),
                 ..Selection::default()
             };
@@ -266,7 +262,6 @@ impl Search {
 
     fn add(&mut self, plan: &LogicalPlan, name: &str, subtree: &Subtree, selection: &Selection) {
         let is_filtered = filters::reach_scan(plan, &selection.by_constants);
-        let is_selective = is_filtered || filters::reach_scan(plan, &selection.by_keys);
         // One use in a recursive term stands for those of all rounds.
         let count = if self.recursive_names.is_empty() {
             1
@@ -274,7 +269,6 @@ impl Search {
             2
         };
         let filtered = if is_filtered { count } else { 0 };
-        let selective = if is_selective { count } else { 0 };
         let may_be_guarded = filters::reach_failing_column(plan, &selection.tested);
         let known = self.by_size.entry(subtree.operators).or_default();
         match known.iter_mut().find(|copies| is_copy(plan, &copies.plan)) {
@@ -282,14 +276,12 @@ impl Search {
                 copies.count += count;
                 copies.may_be_guarded |= may_be_guarded;
                 copies.filtered += filtered;
-                copies.selective += selective;
             }
             None => known.push(Copies {
                 plan: plan.clone(),
                 name: name.to_owned(),
                 picks_among_ties: subtree.picks_among_ties,
                 filtered,
-                selective,
                 count,
                 may_be_guarded,
             }),

@@ -31,7 +31,7 @@ use datafusion::logical_expr::{
 
 use self::copies::{Copies, is_copy};
 pub(crate) use self::narrow::narrow_tables;
-pub(crate) use self::subqueries::SubqueriesInTurn;
+pub(crate) use self::subqueries::subqueries_in_turn;
 use super::expressions::has_failing_column;
 use super::{Chooser, Rule};
 use crate::trees::RewritePlan;
@@ -85,29 +85,10 @@ fn saves_work(copies: &Copies, chooser: &Chooser, optimize: Optimize<'_>) -> boo
         return false;
     }
     // Only the optimizer finds the keys of joins, which an estimate needs.
-    let reduces = |plan: &LogicalPlan| {
-        optimize(plan.clone())
-            .is_ok_and(|plan| chooser.estimate(&plan).rows() <= read_rows / REDUCTION_MIN)
-    };
-    // Many groups cost far more than their scan, and each copy makes only those of its reader.
-    if copies.selective == copies.count
-        && let Some(groups) = top_aggregate(&copies.plan)
-    {
-        return reduces(groups);
-    }
     is_grouped(&copies.plan)
-        || matches!(copies.plan, LogicalPlan::SubqueryAlias(_)) && reduces(&copies.plan)
-}
-
-/// Returns the first aggregate, unless a join or a union is above it.
-fn top_aggregate(plan: &LogicalPlan) -> Option<&LogicalPlan> {
-    if matches!(plan, LogicalPlan::Aggregate(_)) {
-        return Some(plan);
-    }
-    match plan.inputs()[..] {
-        [input] => top_aggregate(input),
-        _ => None,
-    }
+        || matches!(copies.plan, LogicalPlan::SubqueryAlias(_))
+            && optimize(copies.plan.clone())
+                .is_ok_and(|plan| chooser.estimate(&plan).rows() <= read_rows / REDUCTION_MIN)
 }
 
 fn read_rows(plan: &LogicalPlan, chooser: &Chooser) -> u64 {

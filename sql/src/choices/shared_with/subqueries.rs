@@ -5,44 +5,27 @@
 
 use std::sync::Arc;
 
-use datafusion::common::Result;
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::materialized_cte::MaterializedCteScanExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 
-use crate::trees::{Plan, RewriteTree};
+use crate::trees::{Plan, RewriteTree, Rewritten};
 
-#[derive(Debug)]
-pub(crate) struct SubqueriesInTurn;
-
-impl PhysicalOptimizerRule for SubqueriesInTurn {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let rewritten = plan.rewrite_up(|plan| {
-            let Some(all) = plan.downcast_ref::<ScalarSubqueryExec>() else {
-                return Ok(Transformed::no(plan));
-            };
-            let turns = all
-                .subqueries()
-                .chunk_by(|_, next| !reads_table(&next.plan));
-            let mut nested = all.input().clone();
-            for turn in turns.rev() {
-                let results = all.results().clone();
-                nested = Arc::new(ScalarSubqueryExec::new(nested, turn.to_vec(), results));
-            }
-            Ok(Transformed::yes(nested))
-        });
-        Ok(rewritten?.data)
-    }
-
-    fn name(&self) -> &str {
-        "subqueries_in_turn"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub(crate) fn subqueries_in_turn(plan: Plan) -> Rewritten<Plan> {
+    plan.rewrite_up(|plan| {
+        let Some(all) = plan.downcast_ref::<ScalarSubqueryExec>() else {
+            return Ok(Transformed::no(plan));
+        };
+        let turns = all
+            .subqueries()
+            .chunk_by(|_, next| !reads_table(&next.plan));
+        let mut nested = all.input().clone();
+        for turn in turns.rev() {
+            let results = all.results().clone();
+            nested = Arc::new(ScalarSubqueryExec::new(nested, turn.to_vec(), results));
+        }
+        Ok(Transformed::yes(nested))
+    })
 }
 
 fn reads_table(plan: &Plan) -> bool {

@@ -3,9 +3,11 @@
 //! DataFusion puts a copy of a table's plan at each use. If each step joins the one before it with
 //! itself, the plan doubles with each step.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Cte, CteAsMaterialized, Query, Statement};
+use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
+use datafusion::sql::sqlparser::ast::{Cte, CteAsMaterialized, Query, Statement, With};
 
 use crate::dialect::syntax::rewrite::build;
 use crate::dialect::syntax::rewrite::volatile::relations;
@@ -98,19 +100,17 @@ impl Views {
                 }
             }
             // DataFusion refuses a table of `with` inside another one of its name.
-            let mut with_views = query.clone();
-            build::put_below_with(&mut with_views, tables.clone());
             let mut declared = Declared(Vec::new());
-            let _ = walk::visit_mut(&mut with_views, &mut declared);
-            let is_unique = |table: &Cte| {
-                let names = declared.0.iter();
-                names
-                    .filter(|name| **name == table.alias.name.value)
-                    .count()
-                    == 1
-            };
-            if tables.iter().all(is_unique) {
-                *query = with_views;
+            let _ = walk::visit_mut(query, &mut declared);
+            let _ = walk::visit_mut(&mut tables, &mut declared);
+            let mut names = BTreeSet::from_iter(declared.0);
+            if (tables.iter()).all(|table| names.insert(table.alias.name.value.clone())) {
+                let with = With {
+                    with_token: AttachedToken::empty(),
+                    recursive: false,
+                    cte_tables: tables,
+                };
+                build::put_below_with(query, with);
             }
         }
         self.0.extend(created.map(|table| View { table, copies }));

@@ -8,48 +8,32 @@
 
 use std::sync::Arc;
 
-use datafusion::common::config::ConfigOptions;
+use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::expr_rewriter::{FunctionRewrite, strip_outer_reference};
+use datafusion::logical_expr::expr_rewriter::strip_outer_reference;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-use crate::trees::RewriteTree;
+use crate::trees::{RewriteTree, Rewritten};
 
-#[derive(Debug)]
-pub(crate) struct CorrelatedIn;
+pub(crate) fn keep_nulls_out(mut expr: Expr, _: &DFSchema) -> Rewritten<Expr> {
+    let Expr::InSubquery(test) = &mut expr else {
+        return Ok(Transformed::no(expr));
+    };
+    let Ok(Some(selected)) = test.subquery.subquery.head_output_expr() else {
+        return Ok(Transformed::no(expr));
+    };
+    let (tested, selected) = (Expr::clone(&test.expr), selected.unalias());
+    let repetitions = [tested.clone().eq(selected.clone()), selected.eq(tested)];
 
-impl FunctionRewrite for CorrelatedIn {
-    fn name(&self) -> &str {
-        "correlated_in"
-    }
-
-    fn rewrite(
-        &self,
-        mut expr: Expr,
-        _: &DFSchema,
-        _: &ConfigOptions,
-    ) -> Result<Transformed<Expr>> {
-        let Expr::InSubquery(test) = &mut expr else {
-            return Ok(Transformed::no(expr));
-        };
-        let Ok(Some(selected)) = test.subquery.subquery.head_output_expr() else {
-            return Ok(Transformed::no(expr));
-        };
-        let (tested, selected) = (Expr::clone(&test.expr), selected.unalias());
-        let repetitions = [tested.clone().eq(selected.clone()), selected.eq(tested)];
-
-        let rewritten =
-            LogicalPlan::clone(&test.subquery.subquery).rewrite_up(|plan| match &plan {
-                LogicalPlan::Join(join) if join.join_type.is_outer() => {
-                    plan.rewrite_up(|below| Ok(reject_nulls(below, &repetitions)))
-                }
-                _ => Ok(Transformed::no(plan)),
-            })?;
-        test.subquery.subquery = Arc::new(rewritten.data);
-        Ok(Transformed::new_transformed(expr, rewritten.transformed))
-    }
+    let rewritten = LogicalPlan::clone(&test.subquery.subquery).rewrite_up(|plan| match &plan {
+        LogicalPlan::Join(join) if join.join_type.is_outer() => {
+            plan.rewrite_up(|below| Ok(reject_nulls(below, &repetitions)))
+        }
+        _ => Ok(Transformed::no(plan)),
+    })?;
+    test.subquery.subquery = Arc::new(rewritten.data);
+    Ok(Transformed::new_transformed(expr, rewritten.transformed))
 }
 
 fn reject_nulls(plan: LogicalPlan, repetitions: &[Expr]) -> Transformed<LogicalPlan> {

@@ -11,45 +11,30 @@
 
 use datafusion::arrow::compute::DatePart;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
-use datafusion::common::config::ConfigOptions;
+use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator, cast, lit};
 
 use crate::inspect::date_part;
+use crate::trees::Rewritten;
 
-#[derive(Debug)]
-pub(crate) struct Durations;
-
-impl FunctionRewrite for Durations {
-    fn name(&self) -> &str {
-        "durations"
+pub(crate) fn correct(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
+    if counts_days(&expr, schema)
+        && let Expr::BinaryExpr(binary) = expr
+    {
+        return Ok(Transformed::yes(days(*binary.left) - days(*binary.right)));
     }
-
-    fn rewrite(
-        &self,
-        mut expr: Expr,
-        schema: &DFSchema,
-        _: &ConfigOptions,
-    ) -> Result<Transformed<Expr>> {
-        if counts_days(&expr, schema)
-            && let Expr::BinaryExpr(binary) = expr
-        {
-            return Ok(Transformed::yes(days(*binary.left) - days(*binary.right)));
-        }
-        if let Expr::ScalarFunction(call) = &mut expr
-            && let ("date_part", [part, duration]) = (call.func.name(), call.args.as_mut_slice())
-            && let Some(seconds) = date_part(part).and_then(period_seconds)
-            && let Ok(DataType::Duration(unit)) = duration.get_type(schema)
-        {
-            let ticks = cast(std::mem::take(duration), DataType::Int64);
-            let rest = ticks % lit(seconds * ticks_per_second(unit));
-            *duration = cast(rest, DataType::Duration(unit));
-            return Ok(Transformed::yes(expr));
-        }
-        Ok(Transformed::no(expr))
+    if let Expr::ScalarFunction(call) = &mut expr
+        && let ("date_part", [part, duration]) = (call.func.name(), call.args.as_mut_slice())
+        && let Some(seconds) = date_part(part).and_then(period_seconds)
+        && let Ok(DataType::Duration(unit)) = duration.get_type(schema)
+    {
+        let ticks = cast(std::mem::take(duration), DataType::Int64);
+        let rest = ticks % lit(seconds * ticks_per_second(unit));
+        *duration = cast(rest, DataType::Duration(unit));
+        return Ok(Transformed::yes(expr));
     }
+    Ok(Transformed::no(expr))
 }
 
 fn counts_days(expr: &Expr, schema: &DFSchema) -> bool {

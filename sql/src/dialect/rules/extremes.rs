@@ -8,25 +8,14 @@
 //! ```
 
 use datafusion::common::Result;
-use datafusion::common::config::ConfigOptions;
 use datafusion::functions::expr_fn::abs;
 use datafusion::logical_expr::{Expr, LogicalPlan, when};
-use datafusion::optimizer::AnalyzerRule;
 
-use crate::trees::{RewritePlan, replace_results};
+use crate::trees::{RewritePlan, Rewritten, replace_results};
 
-#[derive(Debug)]
-pub(crate) struct UnsortedExtremes;
-
-impl AnalyzerRule for UnsortedExtremes {
-    fn name(&self) -> &str {
-        "unsorted_extremes"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let hide = |plan| replace_results(plan, |call, column, _| hidden(call, column));
-        Ok(plan.rewrite_up_with_subqueries(hide)?.data)
-    }
+pub(crate) fn hide_orders(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    let hide = |plan| replace_results(plan, |call, column, _| hidden(call, column));
+    plan.rewrite_up_with_subqueries(hide)
 }
 
 /// Returns the column of a call in a form whose order DataFusion does not know, if it needs one.

@@ -15,7 +15,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use datafusion::arrow::array::UInt64Array;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, Result};
 use datafusion::functions_aggregate::first_last::first_value_udaf;
@@ -27,53 +26,42 @@ use datafusion::logical_expr::{
     MaterializedCtePlan, MaterializedCteScan, Projection, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Sort, SortExpr, Volatility, Window, WindowFrameUnits,
 };
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::inspect::{BY_POSITION, columns, depends_on_order, has_expression};
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
-#[derive(Debug)]
-pub(crate) struct InheritOrder;
-
-impl AnalyzerRule for InheritOrder {
-    fn name(&self) -> &str {
-        "inherit_order"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let mut search = Search::default();
-        let rewritten = plan.transform_down_with_subqueries(|plan| {
-            let ordered = match &plan {
-                LogicalPlan::Aggregate(aggregate)
-                    if aggregate.aggr_expr.iter().any(lacks_order)
-                        && let Some(input) = Ordered::from_plan(&aggregate.input, &search)? =>
-                {
-                    input.aggregate(aggregate)?
-                }
-                LogicalPlan::Window(window)
-                    if window.window_expr.iter().any(lacks_order)
-                        && let Some(input) = Ordered::from_plan(&window.input, &search)? =>
-                {
-                    input.window(window)?
-                }
-                LogicalPlan::Distinct(Distinct::On(distinct))
-                    if let Some(input) = Ordered::from_plan(&distinct.input, &search)? =>
-                {
-                    input.distinct_on(distinct.clone())
-                }
-                LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table))
-                    if may_want_order(&table.continuation)?
-                        && let Some(rows) = Ordered::from_plan(&table.cte, &search)? =>
-                {
-                    rows.materialized(table)?
-                }
-                _ => return Ok(Transformed::no(plan)),
-            };
-            search.operators += 1;
-            Ok(Transformed::yes(ordered))
-        });
-        Ok(rewritten?.data)
-    }
+pub(crate) fn hand_on(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    let mut search = Search::default();
+    plan.transform_down_with_subqueries(|plan| {
+        let ordered = match &plan {
+            LogicalPlan::Aggregate(aggregate)
+                if aggregate.aggr_expr.iter().any(lacks_order)
+                    && let Some(input) = Ordered::from_plan(&aggregate.input, &search)? =>
+            {
+                input.aggregate(aggregate)?
+            }
+            LogicalPlan::Window(window)
+                if window.window_expr.iter().any(lacks_order)
+                    && let Some(input) = Ordered::from_plan(&window.input, &search)? =>
+            {
+                input.window(window)?
+            }
+            LogicalPlan::Distinct(Distinct::On(distinct))
+                if let Some(input) = Ordered::from_plan(&distinct.input, &search)? =>
+            {
+                input.distinct_on(distinct.clone())
+            }
+            LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table))
+                if may_want_order(&table.continuation)?
+                    && let Some(rows) = Ordered::from_plan(&table.cte, &search)? =>
+            {
+                rows.materialized(table)?
+            }
+            _ => return Ok(Transformed::no(plan)),
+        };
+        search.operators += 1;
+        Ok(Transformed::yes(ordered))
+    })
 }
 
 #[derive(Default)]

@@ -3,72 +3,55 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DECIMAL256_MAX_PRECISION, DataType};
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{
     Aggregate, AggregateUDF, Between, BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan,
     Projection, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, Window,
     WindowFunctionDefinition, binary_expr, cast, lit,
 };
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::functions::arithmetic::Arithmetic;
 use crate::functions::decimal_sum::{DecimalSum, UNCHECKED_DIGITS_MAX};
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten};
 
 /// Holds the sum of more 64-bit integers than anybody has.
 pub(super) const WIDE: DataType = DataType::Decimal128(28, 0);
 
 /// Replaces `+`, `-` and `*` of integers. It runs before types are coerced.
-#[derive(Debug)]
-pub(crate) struct CheckedArithmetic;
-
-impl FunctionRewrite for CheckedArithmetic {
-    fn name(&self) -> &str {
-        "checked_arithmetic"
+pub(crate) fn check_arithmetic(sum: Expr, schema: &DFSchema) -> Rewritten<Expr> {
+    // DataFusion checks the negation of a constant.
+    if let Expr::Negative(number) = &sum
+        && !matches!(**number, Expr::Literal(..))
+        && let Ok(result) = number.get_type(schema)
+        && result.is_signed_integer()
+    {
+        let zero = lit(ScalarValue::new_zero(&result)?);
+        let operands = [zero, cast(Expr::clone(number), result.clone())];
+        return Ok(Transformed::yes(checked_call(
+            Arithmetic::Minus,
+            operands,
+            result,
+        )));
+    }
+    if let Some(comparison) = mirrored(&sum)
+        && comparison.any_column_refs()
+    {
+        return Ok(Transformed::yes(comparison));
     }
 
-    fn rewrite(
-        &self,
-        sum: Expr,
-        schema: &DFSchema,
-        _: &ConfigOptions,
-    ) -> Result<Transformed<Expr>> {
-        // DataFusion checks the negation of a constant.
-        if let Expr::Negative(number) = &sum
-            && !matches!(**number, Expr::Literal(..))
-            && let Ok(result) = number.get_type(schema)
-            && result.is_signed_integer()
-        {
-            let zero = lit(ScalarValue::new_zero(&result)?);
-            let operands = [zero, cast(Expr::clone(number), result.clone())];
-            return Ok(Transformed::yes(checked_call(
-                Arithmetic::Minus,
-                operands,
-                result,
-            )));
-        }
-        if let Some(comparison) = mirrored(&sum)
-            && comparison.any_column_refs()
-        {
-            return Ok(Transformed::yes(comparison));
-        }
-
-        let Expr::BinaryExpr(BinaryExpr { left, op, right }) = &sum else {
-            return Ok(Transformed::no(sum));
-        };
-        let Some(operator) = Arithmetic::from_operator(*op) else {
-            return Ok(Transformed::no(sum));
-        };
-        let integer = |operand: &Expr| operand.get_type(schema).ok().filter(DataType::is_integer);
-        let Some(result) = integer(left).and(integer(right)).and(integer(&sum)) else {
-            return Ok(Transformed::no(sum));
-        };
-        let operands = [left, right].map(|operand| cast(Expr::clone(operand), result.clone()));
-        Ok(Transformed::yes(checked_call(operator, operands, result)))
-    }
+    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = &sum else {
+        return Ok(Transformed::no(sum));
+    };
+    let Some(operator) = Arithmetic::from_operator(*op) else {
+        return Ok(Transformed::no(sum));
+    };
+    let integer = |operand: &Expr| operand.get_type(schema).ok().filter(DataType::is_integer);
+    let Some(result) = integer(left).and(integer(right)).and(integer(&sum)) else {
+        return Ok(Transformed::no(sum));
+    };
+    let operands = [left, right].map(|operand| cast(Expr::clone(operand), result.clone()));
+    Ok(Transformed::yes(checked_call(operator, operands, result)))
 }
 
 fn checked_call(operator: Arithmetic, operands: [Expr; 2], result: DataType) -> Expr {
@@ -141,50 +124,36 @@ impl ScalarUDFImpl for Checked {
 }
 
 /// Adds integers up as wide decimals, and casts the sum back. It runs after types are coerced.
-#[derive(Debug)]
-pub(crate) struct CheckedSums;
-
-impl AnalyzerRule for CheckedSums {
-    fn name(&self) -> &str {
-        "checked_sums"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let checked = plan.rewrite_up_with_subqueries(|plan| {
-            let wide = match &plan {
-                LogicalPlan::Aggregate(aggregate)
-                    if let Some(sums) = widened(&aggregate.aggr_expr, &aggregate.input) =>
-                {
-                    let groups = aggregate.group_expr.clone();
-                    LogicalPlan::Aggregate(Aggregate::try_new(
-                        aggregate.input.clone(),
-                        groups,
-                        sums,
-                    )?)
+pub(crate) fn check_sums(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|plan| {
+        let wide = match &plan {
+            LogicalPlan::Aggregate(aggregate)
+                if let Some(sums) = widened(&aggregate.aggr_expr, &aggregate.input) =>
+            {
+                let groups = aggregate.group_expr.clone();
+                LogicalPlan::Aggregate(Aggregate::try_new(aggregate.input.clone(), groups, sums)?)
+            }
+            LogicalPlan::Window(window)
+                if let Some(sums) = widened(&window.window_expr, &window.input) =>
+            {
+                LogicalPlan::Window(Window::try_new(sums, window.input.clone())?)
+            }
+            _ => return Ok(Transformed::no(plan)),
+        };
+        let columns = plan.schema().iter().zip(wide.schema().iter()).map(
+            |((table, before), (wide_table, now))| {
+                let column = Expr::from((wide_table, now));
+                if before == now {
+                    column
+                } else {
+                    narrowed(column, before.data_type())
+                        .alias_qualified(table.cloned(), before.name())
                 }
-                LogicalPlan::Window(window)
-                    if let Some(sums) = widened(&window.window_expr, &window.input) =>
-                {
-                    LogicalPlan::Window(Window::try_new(sums, window.input.clone())?)
-                }
-                _ => return Ok(Transformed::no(plan)),
-            };
-            let columns = plan.schema().iter().zip(wide.schema().iter()).map(
-                |((table, before), (wide_table, now))| {
-                    let column = Expr::from((wide_table, now));
-                    if before == now {
-                        column
-                    } else {
-                        narrowed(column, before.data_type())
-                            .alias_qualified(table.cloned(), before.name())
-                    }
-                },
-            );
-            let narrow = Projection::try_new(columns.collect(), Arc::new(wide.clone()))?;
-            Ok(Transformed::yes(LogicalPlan::Projection(narrow)))
-        });
-        Ok(checked?.data)
-    }
+            },
+        );
+        let narrow = Projection::try_new(columns.collect(), Arc::new(wide.clone()))?;
+        Ok(Transformed::yes(LogicalPlan::Projection(narrow)))
+    })
 }
 
 /// Returns the calls with wide sums, or `None` if none of them needs a wider type.

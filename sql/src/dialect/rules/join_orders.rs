@@ -12,51 +12,38 @@
 //! ```
 
 use datafusion::common::Result;
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
 
 use crate::facts::{FactsExec, unordered};
-use crate::trees::{Plan, RewriteTree, with_inputs};
+use crate::trees::{Plan, RewriteTree, Rewritten, with_inputs};
 
-/// Runs before and after DataFusion adds and removes sorts.
-#[derive(Debug)]
-pub(crate) enum JoinOrders {
-    /// Hides the order at every join, because its inputs do not have their sorts yet.
-    Hide,
-    /// Takes that back where one input is not sorted, so that other rules can see through.
-    Show,
+/// Hides the order at every join, before DataFusion adds and removes sorts.
+pub(crate) fn hide(plan: Plan) -> Rewritten<Plan> {
+    plan.rewrite_up(|plan| {
+        // A merge needs the order of both inputs, so that of its output is hidden.
+        if plan.is::<SortMergeJoinExec>() {
+            return Ok(Transformed::yes(unordered(plan)));
+        }
+        let Some(join) = plan.downcast_ref::<HashJoinExec>() else {
+            return Ok(Transformed::no(plan));
+        };
+        let inputs = vec![unordered(join.left().clone()), join.right().clone()];
+        with_inputs(plan, inputs).map(Transformed::yes)
+    })
 }
 
-impl PhysicalOptimizerRule for JoinOrders {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let rewritten = plan.rewrite_up(|plan| match self {
-            // A merge needs the order of both inputs, so that of its output is hidden.
-            Self::Hide if plan.is::<SortMergeJoinExec>() => Ok(Transformed::yes(unordered(plan))),
-            Self::Hide | Self::Show => {
-                let Some(join) = plan.downcast_ref::<HashJoinExec>() else {
-                    return Ok(Transformed::no(plan));
-                };
-                let probe = join.right().clone();
-                let build = match self {
-                    Self::Hide => unordered(join.left().clone()),
-                    Self::Show => shown(join.left(), probe.output_ordering().is_some())?,
-                };
-                with_inputs(plan, vec![build, probe]).map(Transformed::yes)
-            }
-        });
-        Ok(rewritten?.data)
-    }
-
-    fn name(&self) -> &str {
-        "join_orders"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+/// Takes that back where one input is not sorted, so that other rules can see through.
+pub(crate) fn show(plan: Plan) -> Rewritten<Plan> {
+    plan.rewrite_up(|plan| {
+        let Some(join) = plan.downcast_ref::<HashJoinExec>() else {
+            return Ok(Transformed::no(plan));
+        };
+        let probe = join.right().clone();
+        let build = shown(join.left(), probe.output_ordering().is_some())?;
+        with_inputs(plan, vec![build, probe]).map(Transformed::yes)
+    })
 }
 
 /// Removes the operator that hides a build side's order, which may be below a new shuffle now.

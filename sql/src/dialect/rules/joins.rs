@@ -7,16 +7,14 @@
 //! Each task builds that table anew. So a side that fits the memory is still shuffled if there are
 //! many tasks.
 
-use datafusion::common::config::ConfigOptions;
+use datafusion::common::JoinType;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{JoinType, Result};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, PartitionMode};
 
 use crate::choices::range_join::nested_loop;
 use crate::inspect::estimated_rows;
-use crate::trees::{Plan, RewriteTree};
+use crate::trees::{Plan, RewriteTree, Rewritten};
 use crate::tuning::Tuning;
 
 /// What the tasks of a join need of its two sides.
@@ -57,40 +55,24 @@ pub(crate) fn sides(plan: &Plan) -> Option<Sides> {
 
 /// Divides both sides of a join by their keys, if it would otherwise need one task, or if its
 /// broadcast would cost more.
-#[derive(Debug)]
-pub(crate) struct HashInstead(pub(crate) Tuning);
-
-impl HashInstead {
-    fn applies(&self, plan: &Plan, join: &HashJoinExec) -> bool {
-        let partitions = join.right().output_partitioning().partition_count();
-        match sides(plan).filter(|_| partitions > 1 && !join.null_aware) {
-            Some(Sides::Together) => true,
-            Some(Sides::Broadcast) => estimated_rows(join.left())
-                .zip(estimated_rows(join.right()))
-                .is_some_and(|rows| self.0.should_shuffle(rows.into(), partitions)),
-            None => false,
-        }
-    }
+pub(crate) fn hash_instead(plan: Plan, tuning: Tuning) -> Rewritten<Plan> {
+    plan.rewrite_up(|plan| match plan.downcast_ref::<HashJoinExec>() {
+        Some(join) if needs_shuffle(&plan, join, tuning) => join
+            .builder()
+            .with_partition_mode(PartitionMode::Partitioned)
+            .build_exec()
+            .map(Transformed::yes),
+        Some(_) | None => Ok(Transformed::no(plan)),
+    })
 }
 
-impl PhysicalOptimizerRule for HashInstead {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let divided = plan.rewrite_up(|plan| match plan.downcast_ref::<HashJoinExec>() {
-            Some(join) if self.applies(&plan, join) => join
-                .builder()
-                .with_partition_mode(PartitionMode::Partitioned)
-                .build_exec()
-                .map(Transformed::yes),
-            Some(_) | None => Ok(Transformed::no(plan)),
-        });
-        Ok(divided?.data)
-    }
-
-    fn name(&self) -> &str {
-        "hash_instead"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
+fn needs_shuffle(plan: &Plan, join: &HashJoinExec, tuning: Tuning) -> bool {
+    let partitions = join.right().output_partitioning().partition_count();
+    match sides(plan).filter(|_| partitions > 1 && !join.null_aware) {
+        Some(Sides::Together) => true,
+        Some(Sides::Broadcast) => estimated_rows(join.left())
+            .zip(estimated_rows(join.right()))
+            .is_some_and(|rows| tuning.should_shuffle(rows.into(), partitions)),
+        None => false,
     }
 }

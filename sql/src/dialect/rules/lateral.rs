@@ -11,49 +11,37 @@
 //! ```
 
 use datafusion::common::alias::AliasGenerator;
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinType, NullHandling, Result, UnnestOptions, plan_err};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     Expr, Join, LogicalPlan, LogicalPlanBuilder, Operator, Projection, lit,
 };
-use datafusion::optimizer::AnalyzerRule;
 
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
-#[derive(Debug)]
-pub(crate) struct InlineLateral;
-
-impl AnalyzerRule for InlineLateral {
-    fn name(&self) -> &str {
-        "inline_lateral"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let names = AliasGenerator::new();
-        let inlined = plan.rewrite_up_with_subqueries(|plan| match &plan {
-            LogicalPlan::Join(join) if is_lateral(&join.right) && reads_no_table(&join.right) => {
-                Inliner {
-                    join,
-                    names: &names,
-                }
-                .inline()
-                .map(Transformed::yes)
+pub(crate) fn inline(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    let names = AliasGenerator::new();
+    plan.rewrite_up_with_subqueries(|plan| match &plan {
+        LogicalPlan::Join(join) if is_lateral(&join.right) && reads_no_table(&join.right) => {
+            Inliner {
+                join,
+                names: &names,
             }
-            LogicalPlan::Join(join)
-                if is_lateral(&join.right) && has_own(&join.right, &keeps_duplicates) =>
-            {
-                plan_err!(
-                    "`distinct` in a lateral subquery must list the columns that it compares with \
-                     the outer row, unless it compares a plain column by `=`: list them, or move \
-                     `distinct` to the outer query"
-                )
-            }
-            _ => Ok(Transformed::no(plan)),
-        })?;
-        Ok(inlined.data)
-    }
+            .inline()
+            .map(Transformed::yes)
+        }
+        LogicalPlan::Join(join)
+            if is_lateral(&join.right) && has_own(&join.right, &keeps_duplicates) =>
+        {
+            plan_err!(
+                "`distinct` in a lateral subquery must list the columns that it compares with \
+                 the outer row, unless it compares them by `=`: list them, or move \
+                 `distinct` to the outer query"
+            )
+        }
+        _ => Ok(Transformed::no(plan)),
+    })
 }
 
 /// Returns true for a `distinct` that would keep duplicates. DataFusion adds to its keys the
@@ -62,7 +50,7 @@ fn keeps_duplicates(plan: &LogicalPlan) -> bool {
     let is_kept = |column: &&Column| plan.schema().has_column_with_unqualified_name(&column.name);
     let adds_key = |test: &Expr| {
         let has_one_value = matches!(test, Expr::BinaryExpr(sides) if sides.op == Operator::Eq
-            && tells_column(&sides.left) && tells_column(&sides.right));
+            && (is_key(&sides.left, &sides.right) || is_key(&sides.right, &sides.left)));
         test.contains_outer() && !has_one_value && !test.column_refs().iter().all(is_kept)
     };
     let is_distinct = matches!(plan, LogicalPlan::Distinct(_))
@@ -83,15 +71,14 @@ fn has_own(plan: &LogicalPlan, test: &dyn Fn(&LogicalPlan) -> bool) -> bool {
     }
 }
 
-/// Returns true if the value of an expression tells that of its column, or if it has none.
-fn tells_column(key: &Expr) -> bool {
-    match key {
-        Expr::Cast(cast) => tells_column(&cast.expr),
-        Expr::ScalarFunction(call) if matches!(call.name(), "plus" | "minus") => {
-            call.args.iter().all(tells_column) && !call.args.iter().all(Expr::any_column_refs)
-        }
-        other => other.try_as_col().is_some() || !other.any_column_refs(),
-    }
+/// Returns true if `own = outer` leaves one value in the column that DataFusion adds. `lookups.rs`
+/// makes a column of any expression that does not read the outer row.
+fn is_key(own: &Expr, outer: &Expr) -> bool {
+    let is_shifted = matches!(own, Expr::ScalarFunction(call)
+        if matches!(call.name(), "plus" | "minus")
+            && call.args.iter().all(|operand| operand.try_as_col().is_some() || !operand.any_column_refs())
+            && !call.args.iter().all(Expr::any_column_refs));
+    !outer.any_column_refs() && (!own.contains_outer() || is_shifted)
 }
 
 fn is_lateral(plan: &LogicalPlan) -> bool {

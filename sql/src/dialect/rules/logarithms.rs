@@ -5,49 +5,35 @@ use std::sync::Arc;
 use datafusion::arrow::array::{AsArray, Float64Array};
 use datafusion::arrow::compute::binary;
 use datafusion::arrow::datatypes::{DataType, Float64Type};
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, Volatility, cast, create_udf, lit,
 };
 
-#[derive(Debug)]
-pub(crate) struct WholeLogarithms;
+use crate::trees::Rewritten;
 
-impl FunctionRewrite for WholeLogarithms {
-    fn name(&self) -> &str {
-        "whole_logarithms"
+pub(crate) fn make_whole(expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
+    let mut arguments = match &expr {
+        Expr::ScalarFunction(call) if call.name() == "log" => call.args.clone(),
+        _ => return Ok(Transformed::no(expr)),
+    };
+    if arguments.len() == 1 {
+        arguments.insert(0, lit(10.0));
     }
-
-    fn rewrite(
-        &self,
-        expr: Expr,
-        schema: &DFSchema,
-        _: &ConfigOptions,
-    ) -> Result<Transformed<Expr>> {
-        let mut arguments = match &expr {
-            Expr::ScalarFunction(call) if call.name() == "log" => call.args.clone(),
-            _ => return Ok(Transformed::no(expr)),
-        };
-        if arguments.len() == 1 {
-            arguments.insert(0, lit(10.0));
-        }
-        let function = create_udf(
-            "logarithm",
-            vec![DataType::Float64; 2],
-            DataType::Float64,
-            Volatility::Immutable,
-            Arc::new(logarithms),
-        );
-        let floats = arguments
-            .into_iter()
-            .map(|number| cast(number, DataType::Float64));
-        let data_type = expr.get_type(schema).unwrap_or(DataType::Float64);
-        let exponent = function.call(floats.collect());
-        Ok(Transformed::yes(cast(exponent, data_type)))
-    }
+    let function = create_udf(
+        "logarithm",
+        vec![DataType::Float64; 2],
+        DataType::Float64,
+        Volatility::Immutable,
+        Arc::new(logarithms),
+    );
+    let floats = arguments
+        .into_iter()
+        .map(|number| cast(number, DataType::Float64));
+    let data_type = expr.get_type(schema).unwrap_or(DataType::Float64);
+    let exponent = function.call(floats.collect());
+    Ok(Transformed::yes(cast(exponent, data_type)))
 }
 
 fn logarithms(arguments: &[ColumnarValue]) -> Result<ColumnarValue> {

@@ -8,7 +8,7 @@
 //!
 //! `only_value` runs after the join, so a key may have several rows if no outer row asks for it.
 //!
-//! Other correlated subqueries keep their shape. Only a key that is a cast becomes a column there.
+//! Other correlated subqueries keep their shape. Only some of their keys become columns.
 
 use std::sync::Arc;
 
@@ -17,7 +17,6 @@ use datafusion::arrow::compute::take;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::common::alias::AliasGenerator;
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result, exec_err};
 use datafusion::functions_aggregate::expr_fn::{array_agg, first_value};
@@ -28,47 +27,33 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, FetchType, Limit, LogicalPlan, LogicalPlanBuilder,
     Operator, SkipType, SortExpr, Subquery, Volatility, create_udf, ident, lit,
 };
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::inspect::columns;
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 const FOUND: &str = "__found";
 
-#[derive(Debug)]
-pub(crate) struct AggregateLookups;
-
-impl AnalyzerRule for AggregateLookups {
-    fn name(&self) -> &str {
-        "aggregate_lookups"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let names = AliasGenerator::new();
-        let rewritten = plan.rewrite_up_with_subqueries(|plan| rewrite(plan, &names))?;
-        let rewritten = rewritten
-            .data
-            .rewrite_up_with_subqueries(|plan| compute_cast_keys(plan, &names))?;
-        Ok(rewritten.data)
-    }
+pub(crate) fn add_aggregates(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    let names = AliasGenerator::new();
+    let rewritten = plan.rewrite_up_with_subqueries(|plan| rewrite(plan, &names))?;
+    rewritten
+        .data
+        .rewrite_up_with_subqueries(|plan| compute_grouped_keys(plan, &names))
 }
 
 /// Makes a column of the cast in `where price::int = outer.n`, below an aggregate or a window.
+/// Below `distinct`, it does so for any computed key.
 ///
 /// DataFusion would group by `price`, so 1.1 and 1.2 would be two groups for one outer row. With a
 /// watch in the cast, it would refuse the subquery.
-fn compute_cast_keys(
-    plan: LogicalPlan,
-    names: &AliasGenerator,
-) -> Result<Transformed<LogicalPlan>> {
-    let has_groups = match &plan {
-        LogicalPlan::Aggregate(aggregate) => !aggregate.aggr_expr.is_empty(),
-        other => matches!(other, LogicalPlan::Window(_)),
+fn compute_grouped_keys(plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<LogicalPlan> {
+    let needs_column = match &plan {
+        LogicalPlan::Distinct(_) => is_computed,
+        LogicalPlan::Aggregate(aggregate) if aggregate.aggr_expr.is_empty() => is_computed,
+        LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => is_cast_column,
+        _ => return Ok(Transformed::no(plan)),
     };
-    if !has_groups {
-        return Ok(Transformed::no(plan));
-    }
-    plan.rewrite_children(|rows| rows.rewrite_up(|part| compute_keys(part, names, is_cast_column)))
+    plan.rewrite_children(|rows| rows.rewrite_up(|part| compute_keys(part, names, needs_column)))
 }
 
 /// Returns true for the cast of a column that may make two of its values equal. One from an integer
@@ -90,7 +75,7 @@ fn is_computed(key: &Expr, _: &DFSchema) -> bool {
     key.try_as_col().is_none()
 }
 
-fn rewrite(plan: LogicalPlan, names: &AliasGenerator) -> Result<Transformed<LogicalPlan>> {
+fn rewrite(plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<LogicalPlan> {
     // DataFusion looks for subqueries only in projections and filters.
     let needs_projection = match plan {
         LogicalPlan::Projection(_) | LogicalPlan::Filter(_) => false,
@@ -217,7 +202,7 @@ fn compute_keys(
     plan: LogicalPlan,
     names: &AliasGenerator,
     needs_column: fn(&Expr, &DFSchema) -> bool,
-) -> Result<Transformed<LogicalPlan>> {
+) -> Rewritten<LogicalPlan> {
     let mut filter = match plan {
         LogicalPlan::Filter(filter) if filter.predicate.contains_outer() => filter,
         other => return Ok(Transformed::no(other)),

@@ -8,46 +8,61 @@
 //!   Union               =>      Sort: a, b
 //!     Sort: a (= b)               Union
 //! ```
+//!
+//! When it drops the sort of a few rows, it may also drop the merge that an operator above relies on
+//! in place of a shuffle. That operator gets its rows in one partition again.
 
 use std::sync::Arc;
 
-use datafusion::common::Result;
-use datafusion::common::config::ConfigOptions;
+use datafusion::common::config::OptimizerOptions;
 use datafusion::common::tree_node::Transformed;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::ExecutionPlanProperties;
+use datafusion::physical_optimizer::sanity_checker::check_plan_sanity;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::{Distribution, ExecutionPlanProperties, Partitioning};
 
-use crate::trees::{Plan, RewriteTree};
+use crate::trees::{Plan, RewriteTree, Rewritten};
 
-#[derive(Debug)]
-pub(crate) struct RestoreOrders;
+pub(crate) fn restore(plan: Plan) -> Rewritten<Plan> {
+    plan.rewrite_up(|plan| {
+        let plan = if has_lost_merge(&plan) {
+            let merge = |input| {
+                Ok(Transformed::yes(
+                    Arc::new(CoalescePartitionsExec::new(input)) as Plan,
+                ))
+            };
+            plan.rewrite_children(merge)?.data
+        } else {
+            plan
+        };
+        let mut orders = plan.required_input_ordering().into_iter();
+        let sorted = plan.rewrite_children(|input| {
+            let Some(order) = orders.next().flatten() else {
+                return Ok(Transformed::no(input));
+            };
+            let order = order.into_single();
+            let known = input.equivalence_properties();
+            if known.ordering_satisfy_requirement(order.clone())? {
+                return Ok(Transformed::no(input));
+            }
+            let sort = SortExec::new(order.into(), input).with_preserve_partitioning(true);
+            Ok(Transformed::yes(Arc::new(sort) as Plan))
+        })?;
+        Ok(Transformed::yes(sorted.data))
+    })
+}
 
-impl PhysicalOptimizerRule for RestoreOrders {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let restored = plan.rewrite_up(|plan| {
-            let mut orders = plan.required_input_ordering().into_iter();
-            plan.rewrite_children(|input| {
-                let Some(order) = orders.next().flatten() else {
-                    return Ok(Transformed::no(input));
-                };
-                let order = order.into_single();
-                let known = input.equivalence_properties();
-                if known.ordering_satisfy_requirement(order.clone())? {
-                    return Ok(Transformed::no(input));
-                }
-                let sort = SortExec::new(order.into(), input).with_preserve_partitioning(true);
-                Ok(Transformed::yes(Arc::new(sort) as Plan))
-            })
+fn has_lost_merge(plan: &Plan) -> bool {
+    let required = plan.input_distribution_requirements().into_per_child();
+    let is_divided_by_chance = required
+        .iter()
+        .zip(plan.children())
+        .any(|(required, input)| {
+            matches!(required, Distribution::KeyPartitioned(_))
+                && matches!(
+                    input.output_partitioning(),
+                    Partitioning::UnknownPartitioning(2..)
+                )
         });
-        Ok(restored?.data)
-    }
-
-    fn name(&self) -> &str {
-        "restore_orders"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+    is_divided_by_chance && check_plan_sanity(plan, &OptimizerOptions::default()).is_err()
 }

@@ -5,46 +5,33 @@
 
 use std::sync::Arc;
 
-use datafusion::common::Result;
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::functions::self_sorting::SelfSorting;
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten};
 
-#[derive(Debug)]
-pub(crate) struct MixedOrders;
-
-impl AnalyzerRule for MixedOrders {
-    fn name(&self) -> &str {
-        "mixed_orders"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.rewrite_up_with_subqueries(|mut plan| {
-            let LogicalPlan::Aggregate(aggregate) = &mut plan else {
-                return Ok(Transformed::no(plan));
-            };
-            let calls: Vec<_> = aggregate
-                .aggr_expr
-                .iter_mut()
-                .filter_map(demanding_call)
-                .collect();
-            let is_mixed = calls
-                .windows(2)
-                .any(|pair| pair[0].params.order_by != pair[1].params.order_by);
-            for call in calls {
-                if is_mixed && call.func.name() == "string_agg" {
-                    call.func = Arc::new(SelfSorting(call.func.clone()).into());
-                }
+pub(crate) fn allow(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|mut plan| {
+        let LogicalPlan::Aggregate(aggregate) = &mut plan else {
+            return Ok(Transformed::no(plan));
+        };
+        let calls: Vec<_> = aggregate
+            .aggr_expr
+            .iter_mut()
+            .filter_map(demanding_call)
+            .collect();
+        let is_mixed = calls
+            .windows(2)
+            .any(|pair| pair[0].params.order_by != pair[1].params.order_by);
+        for call in calls {
+            if is_mixed && call.func.name() == "string_agg" {
+                call.func = Arc::new(SelfSorting(call.func.clone()).into());
             }
-            Ok(Transformed::new_transformed(plan, is_mixed))
-        });
-        Ok(rewritten?.data)
-    }
+        }
+        Ok(Transformed::new_transformed(plan, is_mixed))
+    })
 }
 
 /// Returns the call, if it demands a sorted input.

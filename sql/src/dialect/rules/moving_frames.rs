@@ -10,7 +10,6 @@ use std::sync::Arc;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err};
 use datafusion::logical_expr::function::AccumulatorArgs;
@@ -18,10 +17,9 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Expr, ExprSchemable, LogicalPlan, Signature,
     WindowFunctionDefinition,
 };
-use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
 
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 /// How the names of the wrapped functions begin. Sums and means are wrapped only for floats.
 const WRAPPED: [&str; 10] = [
@@ -39,27 +37,17 @@ const WRAPPED: [&str; 10] = [
 /// A frame up to this size is aggregated anew for each row. That rounds less than merging does.
 const SMALL_FRAME_ROWS: usize = 32;
 
-#[derive(Debug)]
-pub(crate) struct MovingFrames;
-
-impl AnalyzerRule for MovingFrames {
-    fn name(&self) -> &str {
-        "moving_frames"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.rewrite_up_with_subqueries(|plan| {
-            let LogicalPlan::Window(window) = &plan else {
-                return Ok(Transformed::no(plan));
-            };
-            let schema = window.input.schema().clone();
-            plan.rewrite_expressions(|call| call.rewrite_up(|part| wrap(part, &schema)))
-        });
-        Ok(rewritten?.data)
-    }
+pub(crate) fn wrap_aggregates(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|plan| {
+        let LogicalPlan::Window(window) = &plan else {
+            return Ok(Transformed::no(plan));
+        };
+        let schema = window.input.schema().clone();
+        plan.rewrite_expressions(|call| call.rewrite_up(|part| wrap(part, &schema)))
+    })
 }
 
-fn wrap(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+fn wrap(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
     let Expr::WindowFunction(call) = &mut expr else {
         return Ok(Transformed::no(expr));
     };

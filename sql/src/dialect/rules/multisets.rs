@@ -12,38 +12,26 @@
 
 use std::sync::Arc;
 
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, NullEquality, Result};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::{
     Distinct, Expr, ExprFunctionExt, Join, LogicalPlan, LogicalPlanBuilder, ident,
 };
-use datafusion::optimizer::AnalyzerRule;
 
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten};
 
 const LEFT_COPY: &str = "left copy";
 const RIGHT_COPY: &str = "right copy";
 
 /// It runs after types are coerced, so that both sides agree on which rows are equal.
-#[derive(Debug)]
-pub(crate) struct CountCopies;
-
-impl AnalyzerRule for CountCopies {
-    fn name(&self) -> &str {
-        "count_copies"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let counted = plan.rewrite_up_with_subqueries(|plan| match plan {
-            LogicalPlan::Join(join) if is_over_multisets(&join) => {
-                with_copies(join).map(Transformed::yes)
-            }
-            other => Ok(Transformed::no(other)),
-        })?;
-        Ok(counted.data)
-    }
+pub(crate) fn count_copies(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|plan| match plan {
+        LogicalPlan::Join(join) if is_over_multisets(&join) => {
+            with_copies(join).map(Transformed::yes)
+        }
+        other => Ok(Transformed::no(other)),
+    })
 }
 
 /// Before the optimizer has run, only set operations take nulls for equal.

@@ -15,71 +15,48 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, LargeBinaryArray, new_n
 use datafusion::arrow::compute::{SortOptions, cast};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::row::{RowConverter, SortField};
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::float_semantics::normalize_floats;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::expr_rewriter::{FunctionRewrite, NamePreserver};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     ColumnarValue, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, Projection,
     ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility,
 };
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::inspect::BY_POSITION;
 use crate::inspect::columns;
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
-/// Rewrites the orders of calls as an expression, before their frames get types. As a rule, it
-/// rewrites all else, after the operands have got one type.
-#[derive(Debug)]
-pub(crate) struct NestedOrder;
-
-impl FunctionRewrite for NestedOrder {
-    fn name(&self) -> &str {
-        "nested_order"
-    }
-
-    fn rewrite(
-        &self,
-        mut expr: Expr,
-        schema: &DFSchema,
-        _: &ConfigOptions,
-    ) -> Result<Transformed<Expr>> {
-        let has_changed = match &mut expr {
-            Expr::WindowFunction(call) => sort_by_keys(&mut call.params.order_by, schema),
-            // The order of a distinct aggregate must stay equal to its argument.
-            Expr::AggregateFunction(call)
-                if BY_POSITION.contains(&call.func.name()) && !call.params.distinct =>
-            {
-                sort_by_keys(&mut call.params.order_by, schema)
-            }
-            _ => false,
-        };
-        Ok(Transformed::new_transformed(expr, has_changed))
-    }
+/// Rewrites the orders of calls, before their frames get types.
+pub(crate) fn in_calls(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
+    let has_changed = match &mut expr {
+        Expr::WindowFunction(call) => sort_by_keys(&mut call.params.order_by, schema),
+        // The order of a distinct aggregate must stay equal to its argument.
+        Expr::AggregateFunction(call)
+            if BY_POSITION.contains(&call.func.name()) && !call.params.distinct =>
+        {
+            sort_by_keys(&mut call.params.order_by, schema)
+        }
+        _ => false,
+    };
+    Ok(Transformed::new_transformed(expr, has_changed))
 }
 
-impl AnalyzerRule for NestedOrder {
-    fn name(&self) -> &str {
-        "nested_order"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.rewrite_up_with_subqueries(|plan| {
-            let (schema, names) = (&merge_schema(&plan.inputs()), NamePreserver::new(&plan));
-            let compared = plan.rewrite_expressions(|expr| {
-                let name = names.save(&expr);
-                let rewritten = expr.rewrite_up(|part| {
-                    comparison(part, schema).transform_data(|part| set_comparison(part, schema))
-                })?;
-                Ok(rewritten.update_data(|expr| name.restore(expr)))
+/// Rewrites all else, after the operands have got one type.
+pub(crate) fn in_operators(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|plan| {
+        let (schema, names) = (&merge_schema(&plan.inputs()), NamePreserver::new(&plan));
+        let compared = plan.rewrite_expressions(|expr| {
+            let name = names.save(&expr);
+            let rewritten = expr.rewrite_up(|part| {
+                comparison(part, schema).transform_data(|part| set_comparison(part, schema))
             })?;
-            compared.transform_data(|plan| operator(plan, schema))
-        });
-        Ok(rewritten?.data)
-    }
+            Ok(rewritten.update_data(|expr| name.restore(expr)))
+        })?;
+        compared.transform_data(|plan| operator(plan, schema))
+    })
 }
 
 fn comparison(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
@@ -114,7 +91,7 @@ fn comparison(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
 }
 
 /// Rewrites `x > any (subquery)` and the like.
-fn set_comparison(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+fn set_comparison(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
     if let Expr::SetComparison(set) = &mut expr
         && !matches!(set.op, Operator::Eq | Operator::NotEq)
         && nested_type(&set.expr, schema).is_some()
@@ -133,7 +110,7 @@ fn set_comparison(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>
     Ok(Transformed::no(expr))
 }
 
-fn operator(mut plan: LogicalPlan, schema: &DFSchema) -> Result<Transformed<LogicalPlan>> {
+fn operator(mut plan: LogicalPlan, schema: &DFSchema) -> Rewritten<LogicalPlan> {
     let has_changed = match &mut plan {
         LogicalPlan::Sort(sort) => sort_by_keys(&mut sort.expr, schema),
         // The first keys must stay those of `on`.
@@ -148,7 +125,7 @@ fn operator(mut plan: LogicalPlan, schema: &DFSchema) -> Result<Transformed<Logi
 }
 
 /// Lets `min` and `max` find a key, and adds a projection that makes a value of it again.
-fn extremes(mut plan: LogicalPlan, schema: &DFSchema) -> Result<Transformed<LogicalPlan>> {
+fn extremes(mut plan: LogicalPlan, schema: &DFSchema) -> Rewritten<LogicalPlan> {
     let width = plan.schema().fields().len();
     let calls = match &mut plan {
         LogicalPlan::Aggregate(aggregate) => &mut aggregate.aggr_expr,

@@ -11,34 +11,20 @@
 
 use std::sync::Arc;
 
-use datafusion::common::Result;
 use datafusion::common::alias::AliasGenerator;
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::inspect::columns;
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten};
 
-#[derive(Debug)]
-pub(crate) struct RandomKeys;
-
-impl AnalyzerRule for RandomKeys {
-    fn name(&self) -> &str {
-        "random_keys"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let names = AliasGenerator::new();
-        Ok(plan
-            .rewrite_up_with_subqueries(|plan| project_keys(plan, &names))?
-            .data)
-    }
+pub(crate) fn compute_once(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    let names = AliasGenerator::new();
+    plan.rewrite_up_with_subqueries(|plan| project_keys(plan, &names))
 }
 
-fn project_keys(mut plan: LogicalPlan, names: &AliasGenerator) -> Result<Transformed<LogicalPlan>> {
+fn project_keys(mut plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<LogicalPlan> {
     let schema = plan.schema().clone();
     // The calls of one window must keep equal keys, so those share a column.
     let mut added: Vec<(Expr, String)> = Vec::new();

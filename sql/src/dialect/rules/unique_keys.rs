@@ -15,39 +15,24 @@ use datafusion::logical_expr::planner::{
 };
 use datafusion::logical_expr::utils::passthrough_field_index;
 use datafusion::logical_expr::{Distinct, LogicalPlan, MaterializedCtePlan};
-use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use datafusion::sql::sqlparser::ast::{Expr, TableFactor, WindowFrame, WindowType};
 
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten};
+
+/// The rules of DataFusion's optimizer that read keys.
+pub(crate) const READERS: [&str; 3] = [
+    "replace_distinct_aggregate",
+    "eliminate_duplicated_expr",
+    "optimize_projections",
+];
 
 /// Removes the keys from all schemas. It runs before each rule that reads them, because every
 /// operator that a rule builds infers them again.
-#[derive(Debug)]
-pub(crate) struct ForgetKeys;
-
-impl ForgetKeys {
-    pub(crate) const READERS: [&str; 3] = [
-        "replace_distinct_aggregate",
-        "eliminate_duplicated_expr",
-        "optimize_projections",
-    ];
+pub(crate) fn forget_keys(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(forget)
 }
 
-impl OptimizerRule for ForgetKeys {
-    fn name(&self) -> &str {
-        "forget_keys"
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        _: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        plan.rewrite_up_with_subqueries(forget)
-    }
-}
-
-fn forget(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+fn forget(mut plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     let schema = match &mut plan {
         LogicalPlan::Aggregate(aggregate) => &mut aggregate.schema,
         LogicalPlan::Distinct(Distinct::On(distinct)) => &mut distinct.schema,
@@ -92,7 +77,7 @@ impl RelationPlanner for SoundRelations {
             && (!self.keeps_sound_keys.load(Ordering::Relaxed)
                 || plan.exists(|operator| Ok(infers_wrong_key(operator)))?)
         {
-            plan = plan.rewrite_up_with_subqueries(forget)?.data;
+            plan = forget_keys(plan)?.data;
         }
         let planned = PlannedRelation::new(plan, None);
         Ok(RelationPlanning::Planned(Box::new(planned)))
@@ -104,7 +89,8 @@ fn infers_wrong_key(plan: &LogicalPlan) -> bool {
     let LogicalPlan::Aggregate(aggregate) = plan else {
         return false;
     };
-    let (input, groups) = (aggregate.input.schema(), aggregate.group_expr.iter());
+    let input = aggregate.input.schema();
+    let groups = aggregate.group_expr.iter();
     let columns = Vec::from_iter(groups.map(|group| passthrough_field_index(group, input)));
     input.functional_dependencies().iter().any(|key| {
         let is_grouped = |column: &usize| columns.contains(&Some(*column));

@@ -5,70 +5,43 @@
 //! count(distinct f)   =>   count(distinct f + 0)
 //! ```
 
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, SortExpr, lit};
-use datafusion::optimizer::AnalyzerRule;
 
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten};
 
-/// Rewrites sorts as a rule, and calls as an expression.
-#[derive(Debug)]
-pub(crate) struct OneZero;
-
-impl AnalyzerRule for OneZero {
-    fn name(&self) -> &str {
-        "one_zero"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.rewrite_up_with_subqueries(|plan| {
-            let LogicalPlan::Sort(mut sort) = plan else {
-                return Ok(Transformed::no(plan));
-            };
-            let has_changed = add_zero(all_but_last(&mut sort.expr), sort.input.schema())?;
-            let plan = LogicalPlan::Sort(sort);
-            Ok(Transformed::new_transformed(plan, has_changed))
-        });
-        Ok(rewritten?.data)
-    }
+pub(crate) fn in_sorts(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|plan| {
+        let LogicalPlan::Sort(mut sort) = plan else {
+            return Ok(Transformed::no(plan));
+        };
+        let has_changed = add_zero(all_but_last(&mut sort.expr), sort.input.schema())?;
+        let plan = LogicalPlan::Sort(sort);
+        Ok(Transformed::new_transformed(plan, has_changed))
+    })
 }
 
-impl FunctionRewrite for OneZero {
-    fn name(&self) -> &str {
-        "one_zero"
-    }
-
-    fn rewrite(
-        &self,
-        mut expr: Expr,
-        schema: &DFSchema,
-        _: &ConfigOptions,
-    ) -> Result<Transformed<Expr>> {
-        let has_changed = match &mut expr {
-            Expr::WindowFunction(call) => {
-                let call = &mut call.params;
-                let distinct = call.args.first_mut().filter(|_| call.distinct);
-                let keys = call
-                    .partition_by
-                    .iter_mut()
-                    .chain(all_but_last(&mut call.order_by));
-                add_zero(keys.chain(distinct), schema)?
-            }
-            // Its order must stay equal to its argument.
-            Expr::AggregateFunction(call) if call.params.distinct => {
-                let keys = call.params.order_by.iter_mut().map(|key| &mut key.expr);
-                add_zero(keys.chain(call.params.args.first_mut()), schema)?
-            }
-            Expr::AggregateFunction(call) => {
-                add_zero(all_but_last(&mut call.params.order_by), schema)?
-            }
-            _ => false,
-        };
-        Ok(Transformed::new_transformed(expr, has_changed))
-    }
+pub(crate) fn in_calls(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
+    let has_changed = match &mut expr {
+        Expr::WindowFunction(call) => {
+            let call = &mut call.params;
+            let distinct = call.args.first_mut().filter(|_| call.distinct);
+            let keys = call
+                .partition_by
+                .iter_mut()
+                .chain(all_but_last(&mut call.order_by));
+            add_zero(keys.chain(distinct), schema)?
+        }
+        // Its order must stay equal to its argument.
+        Expr::AggregateFunction(call) if call.params.distinct => {
+            let keys = call.params.order_by.iter_mut().map(|key| &mut key.expr);
+            add_zero(keys.chain(call.params.args.first_mut()), schema)?
+        }
+        Expr::AggregateFunction(call) => add_zero(all_but_last(&mut call.params.order_by), schema)?,
+        _ => false,
+    };
+    Ok(Transformed::new_transformed(expr, has_changed))
 }
 
 fn all_but_last(keys: &mut [SortExpr]) -> impl Iterator<Item = &mut Expr> {

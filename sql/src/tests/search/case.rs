@@ -85,8 +85,11 @@ impl Case {
     /// Returns the tables that the query reads.
     pub(super) fn used_tables(&self) -> Vec<&Table> {
         let text = self.statement.script().text();
-        let words = Vec::from_iter(text.split(|it: char| !it.is_alphanumeric()));
-        let used = self.tables.iter().filter(|it| words.contains(&it.name));
+        let words = Vec::from_iter(text.split(|character: char| !character.is_alphanumeric()));
+        let used = self
+            .tables
+            .iter()
+            .filter(|table| words.contains(&table.name));
         used.collect()
     }
 

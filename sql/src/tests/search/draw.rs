@@ -14,7 +14,7 @@ use super::tree::{Aliases, Node, Part, QUERY};
 const FROM: &str = "from";
 /// The rule whose text is replaced by the name of a `with` or a view, if there is one.
 const TABLE: &str = "table";
-/// How many percent of a rule's alternatives a seed keeps.
+/// How many percent of a rule's alternatives a seed keeps. It keeps at least one.
 const KEPT_PERCENT: [u64; 5] = [100, 60, 40, 25, 12];
 const EXPRESSION_DEPTHS: [u64; 10] = [0, 0, 0, 0, 1, 1, 1, 2, 3, 6];
 
@@ -27,16 +27,20 @@ pub(super) struct Features {
     pub(super) differs: bool,
     /// All tables are large, and half of their rows share each column's first value.
     pub(super) crowded: bool,
+    /// Only the marked alternatives are taken, of the rules that have such.
+    everyday: bool,
 }
 
 impl Features {
     pub(super) fn draw(dice: &mut Dice) -> Self {
+        let everyday = dice.chance(40);
         Self {
             nested: dice.chance(20),
             extreme: dice.chance(10),
             failing: dice.chance(20),
             differs: dice.chance(10),
-            crowded: dice.chance(5),
+            crowded: dice.chance(if everyday { 10 } else { 3 }),
+            everyday,
         }
     }
 
@@ -68,8 +72,9 @@ pub(super) struct Drawer {
     dice: Option<Dice>,
     features: Features,
     expression_depth: u64,
-    /// The alternatives that the seed keeps of each rule, each as often as its weight says.
-    weighted: BTreeMap<&'static str, Vec<&'static Alternative>>,
+    /// The alternatives that the seed keeps, each as often as its weight says. A rule has one list
+    /// of those that nest, and one of the others.
+    weighted: BTreeMap<(&'static str, bool), Vec<&'static Alternative>>,
     names: usize,
 }
 
@@ -119,22 +124,25 @@ impl Drawer {
         let mut allowed = Vec::from_iter(GRAMMAR.alternatives(rule));
         allowed.retain(|alternative| features.allow(alternative));
         let nests = may_nest && allowed.iter().any(|alternative| alternative.nests);
+        allowed.retain(|alternative| alternative.nests == nests);
+        if self.dice.is_none() {
+            return allowed[0];
+        }
+        if features.everyday && allowed.iter().any(|alternative| alternative.is_everyday) {
+            allowed.retain(|alternative| alternative.is_everyday);
+        }
 
-        if !self.weighted.contains_key(rule) {
-            let (percent, mut weighted) = (*self.pick(&KEPT_PERCENT).unwrap(), Vec::new());
-            for alternative in &allowed {
+        if !self.weighted.contains_key(&(rule, nests)) {
+            let percent = *self.pick(&KEPT_PERCENT).unwrap();
+            let mut weighted = vec![*self.pick(&allowed).unwrap()];
+            for alternative in allowed {
                 if self.up_to(99) < percent {
-                    weighted.extend((0..=self.up_to(2)).map(|_| *alternative));
+                    weighted.extend((0..=self.up_to(2)).map(|_| alternative));
                 }
             }
-            self.weighted.insert(rule, weighted);
+            self.weighted.insert((rule, nests), weighted);
         }
-        let mut kept = self.weighted[rule].clone();
-        kept.retain(|alternative| alternative.nests == nests);
-        if kept.is_empty() {
-            allowed.retain(|alternative| alternative.nests == nests);
-            kept = allowed;
-        }
+        let kept = self.weighted[&(rule, nests)].clone();
         self.pick(&kept).unwrap()
     }
 
@@ -186,11 +194,15 @@ impl Drawer {
         for (position, text) in texts.into_iter().enumerate() {
             let text = self.text(text, &mut is_left_out, node);
             node.parts.push(Part::Text(text));
-            let Some(placeholder) = placeholders.get(position).filter(|_| !is_left_out) else {
+            if is_left_out {
+                continue;
+            }
+            let Some(placeholder) = placeholders.get(position) else {
                 continue;
             };
-            let known = drawn.iter().position(|other| other == placeholder);
-            if let Some(child) = known.filter(|_| placeholder.label.is_some()) {
+            if placeholder.label.is_some()
+                && let Some(child) = drawn.iter().position(|other| other == placeholder)
+            {
                 node.parts.push(Part::Child(child));
                 continue;
             }

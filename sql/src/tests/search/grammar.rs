@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// It is read when the test runs, so that a change of it needs no build.
+/// The file is read when the test runs, so that a change of it needs no build.
 pub(super) static GRAMMAR: LazyLock<Grammar> = LazyLock::new(|| {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
@@ -26,6 +26,7 @@ pub(super) struct Alternative {
     pub(super) rule: String,
     pub(super) text: String,
     pub(super) nests: bool,
+    pub(super) is_everyday: bool,
     /// A seed must have all of these features.
     pub(super) features: Vec<String>,
 }
@@ -62,7 +63,8 @@ impl Grammar {
             }
             let alternatives = line.split(" ; ").map(|text| Alternative {
                 rule: rule.to_owned(),
-                text: text.replace('~', ""),
+                text: text.trim_start_matches('!').replace('~', ""),
+                is_everyday: text.starts_with('!'),
                 nests,
                 features: features.clone(),
             });

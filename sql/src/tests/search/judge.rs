@@ -21,7 +21,6 @@ use super::runs::{Run, Runner, TOO_LARGE};
 use crate::tests::ONE_TASK;
 use crate::tests::witness::{Answer, DuckDb};
 
-pub(super) const WRONG_RELEASE: &str = "the release has wrong rows";
 /// A query may do this many times the work of the dearer judge.
 const WORK_FACTOR: u64 = 100;
 /// A judge's work counts as at least this many rows.
@@ -50,7 +49,7 @@ pub(super) enum Way {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FaultKind {
     WrongRows,
-    /// It has the first words of the message, without numbers and names.
+    /// The text is the first words of the message, without numbers and names.
     Failure(String),
     /// Only our rules make it fail for a value, or the last release answers.
     NeedlessError,
@@ -70,6 +69,8 @@ pub(super) struct Verdict {
     pub(super) events: Vec<&'static str>,
     /// The tested run, if a judge has confirmed its rows.
     pub(super) confirmed: Option<Run>,
+    /// The wrong rows or the error of the last release.
+    pub(super) release_fault: Option<String>,
 }
 
 pub(super) struct Judges {
@@ -108,17 +109,16 @@ impl Judges {
             check(case, way, &run.answer, expected)?;
         }
         if let Some(binary) = &self.released {
-            let released = runner.in_release(binary);
-            let is_right =
-                released.is_ok() && check(case, Way::Tested, &released, expected).is_ok();
-            verdict.events.push(match &released {
-                Ok(_) if is_right => "the release agrees",
-                Ok(_) => WRONG_RELEASE,
-                Err(_) => "the release fails",
-            });
-            if is_right
+            let (event, fault) = judge_release(case, runner.in_release(binary), expected);
+            verdict.events.push(event);
+            verdict.release_fault = fault;
+            let only_rules = Settings {
+                rules: case.settings.rules.clone(),
+                ..Settings::default()
+            };
+            if verdict.release_fault.is_none()
                 && tested.answer.is_err()
-                && let Err(message) = runner.tested(&Settings::default(), u64::MAX).answer
+                && let Err(message) = runner.tested(&only_rules, u64::MAX).answer
             {
                 return Err(needless_error("the last release answers", &message));
             }
@@ -171,6 +171,22 @@ impl Judges {
             return None;
         }
         Some(runner.in_duckdb(self.duckdb.as_mut()?))
+    }
+}
+
+/// Returns what has become of the last release's run, and its fault.
+fn judge_release(
+    case: &Case,
+    answer: Answer,
+    expected: Option<&Vec<String>>,
+) -> (&'static str, Option<String>) {
+    let rows = match answer {
+        Ok(rows) => rows,
+        Err(message) => return ("the release fails", Some(message)),
+    };
+    match expected.and_then(|expected| first_difference(case, &rows, expected)) {
+        Some(difference) => ("the release has wrong rows", Some(difference)),
+        None => ("the release agrees", None),
     }
 }
 

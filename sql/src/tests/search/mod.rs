@@ -20,7 +20,7 @@ use vivat_testkit::seeds::of_simulation;
 
 use self::case::Case;
 use self::counts::Counts;
-use self::judge::{FaultKind, Judges, WRONG_RELEASE};
+use self::judge::{FaultKind, Judges};
 use self::shrink::Shrinker;
 use super::witness::DuckDb;
 use crate::choices::Rule;
@@ -46,10 +46,13 @@ fn no_plan_changes_the_answer_of_a_random_query() {
         let case = Case::draw(seed);
         let fault = match judges.judge(&case) {
             Ok(verdict) => {
-                if verdict.events.contains(&WRONG_RELEASE) {
+                if verdict.confirmed.is_some()
+                    && let Some(fault) = &verdict.release_fault
+                {
+                    let query = case.statement.script().text();
                     println!(
-                        "seed={seed}: {WRONG_RELEASE}: {}",
-                        case.statement.script().text()
+                        "seed={seed}: mended since the release: {}\n  {query}",
+                        fault.trim()
                     );
                 }
                 counts.add(&case, verdict);
@@ -94,7 +97,7 @@ fn no_plan_changes_the_answer_of_a_random_query() {
 #[test]
 fn every_form_is_drawn_and_every_kind_of_query_stands_in_every_other() {
     let mut counts = Counts::default();
-    for seed in 0..6_000 {
+    for seed in 0..10_000 {
         counts.add_forms(&Case::draw(seed).statement, None);
     }
     assert_eq!(counts.missing_forms(), [""; 0]);

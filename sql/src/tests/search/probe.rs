@@ -22,9 +22,10 @@ use vivat_engine::CancelFlag;
 use crate::trees::Plan;
 
 /// The rules of the two optimizers without which some query cannot run.
-const NEEDED_RULES: [&str; 17] = [
+const NEEDED_RULES: [&str; 18] = [
     "forget_keys",
-    "join_orders",
+    "hide_join_orders",
+    "show_join_orders",
     "eliminate_duplicated_expr",
     "rewrite_set_comparison",
     "simplify_expressions",

@@ -95,7 +95,8 @@ impl<'c> Runner<'c> {
 
     /// Stores each subquery as a table first, from the innermost one on.
     pub(super) fn stored(&mut self) -> Run {
-        let (catalog, mut work) = (self.files.catalog.clone(), 0);
+        let catalog = self.files.catalog.clone();
+        let mut work = 0;
         let mut run = match self.store_subqueries(&self.case.statement, &mut work) {
             Ok(text) => self.run_plain(&text, "result"),
             Err(failed) => failed,
@@ -133,7 +134,8 @@ impl<'c> Runner<'c> {
     }
 
     fn run(&mut self, text: &str, settings: &Settings, probe: Probe, output: &str) -> Run {
-        let (files, probe) = (&mut self.files, Arc::new(probe));
+        let probe = Arc::new(probe);
+        let files = &mut self.files;
         files.slots = settings.slots;
         files.memory_bytes = settings.memory_bytes;
         files.reasons = vec![ReplanReason::OutOfMemory; settings.shortages];
@@ -192,6 +194,7 @@ impl<'c> Runner<'c> {
         command
             .current_dir(self.files.dir.path())
             .env_remove("VIVAT_CLUSTER")
+            .env("VIVAT_PLAN_RULES", &self.case.settings.rules)
             .args(["sql", "-q", &self.case.statement.script().text()])
             .args(["--timeout", &format!("{}s", DEADLINE.as_secs())])
             .args(["--output-format", "parquet", "--output"])

@@ -76,7 +76,12 @@ impl<'j> Shrinker<'j> {
                     candidates.push(simplest);
                 }
                 let inner = node.nodes().into_iter().skip(1);
-                candidates.extend(inner.filter(|it| it.rule() == node.rule()).take(6).cloned());
+                candidates.extend(
+                    inner
+                        .filter(|below| below.rule() == node.rule())
+                        .take(6)
+                        .cloned(),
+                );
             }
             let has_shrunk = candidates.iter().any(|candidate| {
                 self.accepts(Case {

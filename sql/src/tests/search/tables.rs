@@ -166,7 +166,8 @@ impl Table {
             for row in &mut rows {
                 let is_frequent = dice.chance(frequent_percent);
                 let value = dice.pick(&values[..if is_frequent { 1 } else { values.len() }]);
-                row.push(value.copied().filter(|_| !dice.chance(null_percent)));
+                let is_null = dice.chance(null_percent);
+                row.push(if is_null { None } else { value.copied() });
             }
         }
         for position in 1..rows.len() {
@@ -179,7 +180,9 @@ impl Table {
             rows.sort_by_key(|row| integer(row[0]));
         }
         if is_text {
-            let first = COLUMNS[..columns].iter().map(|it| Some(it.values[0]));
+            let first = COLUMNS[..columns]
+                .iter()
+                .map(|column| Some(column.values[0]));
             rows.insert(0, first.collect());
         }
         Self {
@@ -203,7 +206,8 @@ impl Table {
     /// Returns the statements that make the table in DuckDB.
     pub(super) fn statements(&self) -> String {
         let columns = COLUMNS[..self.columns].iter();
-        let columns = Vec::from_iter(columns.map(|it| format!("{} {}", it.name, it.sql_type)));
+        let columns =
+            Vec::from_iter(columns.map(|column| format!("{} {}", column.name, column.sql_type)));
         let mut text = format!(
             "create or replace table {} ({});",
             self.name,

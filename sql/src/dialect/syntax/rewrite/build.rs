@@ -3,7 +3,7 @@
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
     Cte, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments,
-    Ident, Query, SetExpr, TableAlias, TableAliasColumnDef, Value, VisitMut,
+    Ident, Query, SetExpr, TableAlias, TableAliasColumnDef, Value, VisitMut, With,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -133,11 +133,10 @@ pub(in crate::dialect) fn common_table(name: &Ident, columns: Vec<Ident>, query:
     }
 }
 
-/// Makes `with tables (query)` of a query.
-pub(in crate::dialect) fn put_below_with(inner: &mut Box<Query>, tables: Vec<Cte>) {
-    let mut outer = query("with t as (select 1) select 1", &[]);
-    outer.with.as_mut().expect(VALID).cte_tables = tables;
-    let body = std::mem::replace(inner, outer);
+/// Makes `with ... (query)` of a query.
+pub(in crate::dialect) fn put_below_with(inner: &mut Box<Query>, with: With) {
+    let body = std::mem::replace(inner, query("select 1", &[]));
+    inner.with = Some(with);
     *inner.body = SetExpr::Query(body);
 }
 

@@ -121,10 +121,7 @@ impl Scopes<'_> {
     /// Returns the columns of a query that may read the enclosing common tables.
     fn columns_of(&self, mut query: Box<Query>) -> Result<DFSchemaRef> {
         for with in self.common.iter().rev().flatten() {
-            let mut outer = build::query("select 1", &[]);
-            outer.with = Some(with.clone());
-            *outer.body = SetExpr::Query(query);
-            query = outer;
+            build::put_below_with(&mut query, with.clone());
         }
         (self.describe)(query)
     }

@@ -142,7 +142,7 @@ fn is_cast_of(item: &SelectItem, operand: &Expr) -> bool {
 }
 
 /// Returns the `select` with further items, or `None` if they could change its rows. Under
-/// `distinct`, the rule `LeastSortKeys` keeps them from doing so.
+/// `distinct`, `rules/distinct_keys.rs` keeps them from doing so.
 fn with_items(typed: &Select, added: Vec<(Expr, Ident)>) -> Option<Select> {
     // There, DataFusion prefers the column by itself.
     if matches!(typed.distinct, Some(Distinct::On(_))) {
