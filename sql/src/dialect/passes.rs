@@ -329,8 +329,8 @@ pub(crate) async fn physical_plan(
     let chooser = Chooser::from_state(state);
 
     // Computes a `with` or a view once. It precedes all passes that would make its copies differ.
-    // `shared_with.slt`
-    let prepared = prepare(plan.clone())?;
+    // `coerce` may have inferred the keys of only some copies. `shared_with.slt`
+    let prepared = forget_keys(prepare(plan.clone())?)?.data;
     let shared = pass("share_tables", prepared, |plan| {
         shared_with::share_tables(plan, &chooser, &|part| optimize(part, state))
     })?;
@@ -378,6 +378,9 @@ pub(crate) async fn physical_plan(
     let optimized = for_speed("ordered_lists", optimized, ordered_lists::replace_calls)?;
     let optimized = for_speed("like_pieces", optimized, like_pieces::replace_in_filters)?;
     let optimized = for_speed("decimals", optimized, decimals::replace_operators)?;
+
+    // Keeps the rows without a partner from being estimated as none. `inferences.slt`
+    let optimized = for_speed("hide_null_tests", optimized, joins::hide_null_tests)?;
 
     // Gives a NaN of an aggregate the bits of all others. It follows the rules for subqueries,
     // from which its projection would hide the aggregate. `inferences.slt`

@@ -52,6 +52,10 @@ use self::surveys::{FileUse, Meter};
 use crate::ENTRY;
 use crate::dialect::syntax::{Action, Catalog, Query, statements};
 
+/// The product's allocator. The system's takes a fifth of the time of a small query.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Every table is small beside such a split, so one task runs the query.
 const ONE_TASK: u64 = 1 << 40;
 const TINY_SPLITS: u64 = 64;

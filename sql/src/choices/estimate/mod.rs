@@ -14,9 +14,9 @@ use datafusion::common::DFSchemaRef;
 use datafusion::logical_expr::Expr;
 
 pub(super) use self::column::sampled_distinct;
-use self::column::{ColumnEstimate, Source};
+use self::column::{ColumnEstimate, Formulas, Source};
 pub(super) use self::operators::{CommonTables, Estimator};
-use self::profile::Profile;
+use self::profile::{Profile, distinct_rows};
 
 /// Products of many tables stay finite with this bound.
 const ROWS_MAX: f64 = 1e30;
@@ -68,10 +68,25 @@ impl Estimate {
         whole(self.column(expr).profile().distinct.min(self.rows))
     }
 
-    /// Returns the distinct combinations of some keys, which it takes to be independent.
+    /// Returns the distinct combinations of some keys.
     pub(crate) fn groups(&self, keys: &[Expr]) -> u64 {
-        let each = keys.iter().map(|key| self.distinct(key));
-        each.fold(1, u64::saturating_mul).min(self.rows())
+        let each: Vec<u64> = keys.iter().map(|key| self.distinct(key)).collect();
+        let least = each.iter().copied().max().unwrap_or(1);
+        let most = each
+            .into_iter()
+            .fold(1, u64::saturating_mul)
+            .min(self.rows());
+        if most <= least.saturating_mul(2) {
+            return most;
+        }
+
+        // Keys often depend on each other, like a city and its country. Only a sample tells.
+        let sampled = Formulas::new(keys, self).and_then(|formulas| {
+            formulas.measure("groups", &|values| {
+                Some(vec![distinct_rows(values, formulas.scan.rows)?])
+            })
+        });
+        sampled.map_or(most, |figures| whole(figures[0]).clamp(least, most))
     }
 
     fn with_rows(&self, rows: f64) -> Self {

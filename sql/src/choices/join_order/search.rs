@@ -18,9 +18,16 @@ const STARTS_MAX: usize = 16;
 /// keeps a gain from counting where reading takes most of the time.
 const READING_DIVISOR: u64 = 4;
 
+/// The keys of a table with up to so many rows are taken to filter the scans below its join.
+const KEY_FILTER_ROWS_MAX: u64 = 100_000;
+/// Not every such filter reaches its scan, so at least this share of the rows is taken to stay.
+const KEY_FILTER_SHARE_MIN: f64 = 0.05;
+
 #[derive(Debug, Default)]
 pub(super) struct Order {
     pub(super) steps: Vec<Step>,
+    /// Its cost without any key filter, by which the search compares orders.
+    plain_cost: u64,
     /// Its cost, to compare with [`CostModel::written_cost`].
     pub(super) cost: u64,
 }
@@ -140,12 +147,13 @@ impl<'g> CostModel<'g> {
         let mut cost = self.reading_cost();
         for join in &self.graph.written {
             let [left, right] = join.sides.map(|side| self.join_all(side).rows);
+            let inner = self.join_all(join.sides[0] | join.sides[1]);
             let work = if join.has_keys {
-                self.join_all(join.sides[0] | join.sides[1]).rows
+                inner.rows
             } else {
                 left * right
             };
-            cost = cost.saturating_add(whole(work));
+            cost = cost.saturating_add(whole(work * self.key_filter_share(&inner)));
         }
         cost
     }
@@ -157,20 +165,23 @@ impl<'g> CostModel<'g> {
             .into_iter()
             .take(STARTS_MAX)
             .map(|start| self.order_from(start))
-            .min_by_key(|order| order.cost)
+            .min_by_key(|order| order.plain_cost)
             .unwrap_or_default()
     }
 
     fn order_from(&self, start: usize) -> Order {
         let mut order = Order {
             steps: Vec::new(),
+            plain_cost: 0,
             cost: self.reading_cost(),
         };
         let mut joined = Joined::new();
         let mut next = Some((Link::Key, 0, start));
         while let Some((_, cost, table)) = next {
             self.add(&mut joined, table);
-            order.cost = order.cost.saturating_add(cost);
+            order.plain_cost = order.plain_cost.saturating_add(cost);
+            let filtered = cost as f64 * self.key_filter_share(&joined);
+            order.cost = order.cost.saturating_add(whole(filtered));
             order.steps.push(Step {
                 table,
                 table_rows: self.rows[table],
@@ -195,6 +206,25 @@ impl<'g> CostModel<'g> {
 
     fn reading_cost(&self) -> u64 {
         self.rows.iter().copied().fold(0, u64::saturating_add) / READING_DIVISOR
+    }
+
+    /// Returns the share of some joined rows that is left by the keys of small tables further up.
+    ///
+    /// With those filters (`stages/keys`), the order of a large table's lookups hardly matters.
+    fn key_filter_share(&self, joined: &Joined) -> f64 {
+        let mut share: f64 = 1.0;
+        for (table, keys) in self.distinct.iter().enumerate() {
+            if joined.tables & (1 << table) != 0 || self.rows[table] > KEY_FILTER_ROWS_MAX {
+                continue;
+            }
+            for (class, own) in keys {
+                share *= joined
+                    .distinct
+                    .get(class)
+                    .map_or(1.0, |others| (own / others).min(1.0));
+            }
+        }
+        share.max(KEY_FILTER_SHARE_MIN)
     }
 
     fn join_all(&self, tables: TableSet) -> Joined {

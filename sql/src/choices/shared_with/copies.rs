@@ -1,7 +1,6 @@
 //! Finds the parts of a plan that occur several times, and that could be computed once.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, Result};
@@ -49,22 +48,6 @@ pub(super) fn find(plan: &LogicalPlan) -> Result<Vec<Copies>> {
         }
     }
     Ok(found)
-}
-
-/// Returns true if two plans give the same rows. To `==`, `range(3)` and `range(5)` are equal.
-pub(super) fn is_copy(plan: &LogicalPlan, other: &LogicalPlan) -> bool {
-    plan == other && sources(plan) == sources(other)
-}
-
-fn sources(plan: &LogicalPlan) -> Vec<*const ()> {
-    let mut sources = Vec::new();
-    let _infallible = plan.apply_with_subqueries(|plan| {
-        if let LogicalPlan::TableScan(scan) = plan {
-            sources.push(Arc::as_ptr(&scan.source).cast());
-        }
-        Ok(TreeNodeRecursion::Continue)
-    });
-    sources
 }
 
 /// Returns true if a plan, or a subquery in it, names a column that is not the plan's own.
@@ -271,7 +254,7 @@ impl Search {
         let filtered = if is_filtered { count } else { 0 };
         let may_be_guarded = filters::reach_failing_column(plan, &selection.tested);
         let known = self.by_size.entry(subtree.operators).or_default();
-        match known.iter_mut().find(|copies| is_copy(plan, &copies.plan)) {
+        match known.iter_mut().find(|copies| copies.plan == *plan) {
             Some(copies) => {
                 copies.count += count;
                 copies.may_be_guarded |= may_be_guarded;

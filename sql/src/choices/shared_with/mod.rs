@@ -29,7 +29,7 @@ use datafusion::logical_expr::{
     MaterializedCtePlan, MaterializedCteScan, Projection,
 };
 
-use self::copies::{Copies, is_copy};
+use self::copies::Copies;
 pub(crate) use self::narrow::narrow_tables;
 pub(crate) use self::subqueries::subqueries_in_turn;
 use super::expressions::has_failing_column;
@@ -161,7 +161,7 @@ fn share(plan: LogicalPlan, copies: &Copies) -> Result<LogicalPlan> {
 
 fn replace_copies(plan: LogicalPlan, old: &LogicalPlan, new: &LogicalPlan) -> Result<LogicalPlan> {
     let replaced = plan.transform_down_with_subqueries(|plan| {
-        Ok(if is_copy(&plan, old) {
+        Ok(if plan == *old {
             Transformed::yes(new.clone())
         } else {
             Transformed::no(plan)

@@ -7,14 +7,15 @@
 //! Each task builds that table anew. So a side that fits the memory is still shuffled if there are
 //! many tasks.
 
-use datafusion::common::JoinType;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{JoinType, Result};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, PartitionMode};
 
 use crate::choices::range_join::nested_loop;
 use crate::inspect::estimated_rows;
-use crate::trees::{Plan, RewriteTree, Rewritten};
+use crate::trees::{Plan, RewritePlan, RewriteTree, Rewritten};
 use crate::tuning::Tuning;
 
 /// What the tasks of a join need of its two sides.
@@ -75,4 +76,25 @@ fn needs_shuffle(plan: &Plan, join: &HashJoinExec, tuning: Tuning) -> bool {
             .is_some_and(|rows| tuning.should_shuffle(rows.into(), partitions)),
         None => false,
     }
+}
+
+/// Spells `x is null` above an outer join as `not x is not null`.
+///
+/// For the plain test, DataFusion estimates that all rows have found a partner. It would then
+/// broadcast what `left join ... where b.key is null` leaves of a large table.
+pub(crate) fn hide_null_tests(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let is_outer = |below: &LogicalPlan| {
+        Ok(matches!(below, LogicalPlan::Join(join) if join.join_type.is_outer()))
+    };
+    let hidden = plan.rewrite_up_with_subqueries(|mut plan| {
+        if let LogicalPlan::Filter(filter) = &mut plan
+            && let Expr::IsNull(tested) = &filter.predicate
+            && filter.input.exists(is_outer)?
+        {
+            filter.predicate = Expr::Not(Box::new(tested.clone().is_not_null()));
+            return Ok(Transformed::yes(plan));
+        }
+        Ok(Transformed::no(plan))
+    });
+    Ok(hidden?.data)
 }

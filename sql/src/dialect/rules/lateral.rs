@@ -14,10 +14,9 @@ use datafusion::common::alias::AliasGenerator;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinType, NullHandling, Result, UnnestOptions, plan_err};
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{
-    Expr, Join, LogicalPlan, LogicalPlanBuilder, Operator, Projection, lit,
-};
+use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection, lit};
 
+use super::lookups::is_equality;
 use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 pub(crate) fn inline(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
@@ -49,7 +48,7 @@ pub(crate) fn inline(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
 fn keeps_duplicates(plan: &LogicalPlan) -> bool {
     let is_kept = |column: &&Column| plan.schema().has_column_with_unqualified_name(&column.name);
     let adds_key = |test: &Expr| {
-        let has_one_value = matches!(test, Expr::BinaryExpr(sides) if sides.op == Operator::Eq
+        let has_one_value = matches!(test, Expr::BinaryExpr(sides) if is_equality(sides.op)
             && (is_key(&sides.left, &sides.right) || is_key(&sides.right, &sides.left)));
         test.contains_outer() && !has_one_value && !test.column_refs().iter().all(is_kept)
     };

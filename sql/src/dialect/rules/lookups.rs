@@ -168,11 +168,13 @@ fn first_column(plan: &LogicalPlan) -> Expr {
 }
 
 fn first_row(plan: &LogicalPlan) -> Result<LogicalPlan> {
+    let (rows, value, order) = without_sort(plan);
     // An aggregate has a row without a match too, which a second aggregate would lose.
     if has_one_row(plan) {
-        return Ok(plan.clone());
+        return LogicalPlanBuilder::from(rows.clone())
+            .project([value])?
+            .build();
     }
-    let (rows, value, order) = without_sort(plan);
     aggregate(rows, first_value(value, order), ident(FOUND))
 }
 
@@ -213,7 +215,7 @@ fn compute_keys(
     let mut added = AddedColumns::new(names);
     for condition in &mut correlated {
         if let Expr::BinaryExpr(equality) = condition
-            && equality.op == Operator::Eq
+            && is_equality(equality.op)
         {
             [&mut *equality.left, &mut *equality.right]
                 .into_iter()
@@ -235,6 +237,10 @@ fn compute_keys(
     added
         .compute_below(LogicalPlan::Filter(filter))
         .map(Transformed::yes)
+}
+
+pub(super) fn is_equality(operator: Operator) -> bool {
+    matches!(operator, Operator::Eq | Operator::IsNotDistinctFrom)
 }
 
 /// Expressions that move from an operator into a projection below it.

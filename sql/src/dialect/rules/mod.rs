@@ -28,6 +28,7 @@ pub(crate) mod ordered_lists;
 pub(crate) mod random_keys;
 pub(crate) mod result_names;
 pub(crate) mod running;
+mod series;
 pub(crate) mod shifted_sums;
 pub(crate) mod sort_columns;
 pub(crate) mod times;

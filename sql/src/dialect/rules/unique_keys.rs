@@ -17,6 +17,7 @@ use datafusion::logical_expr::utils::passthrough_field_index;
 use datafusion::logical_expr::{Distinct, LogicalPlan, MaterializedCtePlan};
 use datafusion::sql::sqlparser::ast::{Expr, TableFactor, WindowFrame, WindowType};
 
+use super::series;
 use crate::trees::{RewritePlan, Rewritten};
 
 /// The rules of DataFusion's optimizer that read keys.
@@ -53,7 +54,8 @@ fn forget(mut plan: LogicalPlan) -> Rewritten<LogicalPlan> {
 }
 
 /// Removes the keys of a table in `from`. While DataFusion builds a plan, it adds to a `group by`
-/// all columns that its keys determine.
+/// all columns that its keys determine. Only one planner can wrap a table, so this one also calls
+/// [`series`].
 #[derive(Debug, Default)]
 pub(crate) struct SoundRelations {
     /// The next call comes from this planner's own request to DataFusion.
@@ -72,7 +74,15 @@ impl RelationPlanner for SoundRelations {
         if self.is_delegating.fetch_not(Ordering::Relaxed) {
             return Ok(RelationPlanning::Original(Box::new(relation)));
         }
+        let is_call = matches!(
+            relation,
+            TableFactor::Table { args: Some(_), .. } | TableFactor::Function { .. }
+        );
+        let call = is_call.then(|| relation.to_string());
         let mut plan = context.plan(relation)?;
+        if let Some(call) = call {
+            plan = series::name_after(&call, plan)?;
+        }
         if !plan.schema().functional_dependencies().is_empty()
             && (!self.keeps_sound_keys.load(Ordering::Relaxed)
                 || plan.exists(|operator| Ok(infers_wrong_key(operator)))?)

@@ -73,34 +73,68 @@ pub(super) struct Verdict {
     pub(super) release_fault: Option<String>,
 }
 
+impl Verdict {
+    fn too_large() -> Self {
+        Self {
+            events: vec!["left out as too large"],
+            ..Self::default()
+        }
+    }
+
+    fn confirm(&mut self, tested: Run) {
+        self.events.push("confirmed");
+        if tested.answer.as_ref().is_ok_and(|rows| !rows.is_empty()) {
+            self.events.push("has rows");
+        }
+        if tested.stages > 1 {
+            self.events.push("has stages");
+        }
+        self.confirmed = Some(tested);
+    }
+}
+
 pub(super) struct Judges {
     pub(super) duckdb: Option<DuckDb>,
     pub(super) released: Option<PathBuf>,
+    /// If false, the stored run is left out where DuckDB confirms the two others. It costs more
+    /// than they do together.
+    pub(super) always_stores: bool,
 }
 
 impl Judges {
     pub(super) fn judge(&mut self, case: &Case) -> Result<Verdict, Fault> {
-        let (mut runner, mut verdict) = (Runner::new(case), Verdict::default());
-        let stored = runner.stored();
-        if is_too_large(&stored) {
-            verdict.events.push("left out as too large");
-            return Ok(verdict);
-        }
+        let mut runner = Runner::new(case);
         let plain = runner.plain();
         if is_too_large(&plain) {
-            verdict.events.push("left out as too large");
-            return Ok(verdict);
+            return Ok(Verdict::too_large());
         }
         let decided = self.ask_duckdb(case, &runner);
+        let mut verdict = Verdict::default();
         verdict.events.push(match &decided {
             Some(Ok(_)) => "DuckDB answers",
             Some(Err(_)) => "DuckDB fails",
             None => "DuckDB is not asked",
         });
+
+        if !self.always_stores
+            && let Some(Ok(expected)) = &decided
+            && has_rows(case, &plain, expected)
+        {
+            let tested = runner.tested(&case.settings, work_max(case, &[&plain]));
+            if has_rows(case, &tested, expected) {
+                verdict.confirm(tested);
+                return Ok(verdict);
+            }
+        }
+
+        let stored = runner.stored();
+        if is_too_large(&stored) {
+            return Ok(Verdict::too_large());
+        }
         let answers = decided.iter().chain([&stored.answer, &plain.answer]);
         let expected = answers.flatten().next();
 
-        let tested = runner.tested(&case.settings, work_max(case, [&stored, &plain]));
+        let tested = runner.tested(&case.settings, work_max(case, &[&stored, &plain]));
         for (way, run) in [
             (Way::Tested, &tested),
             (Way::Plain, &plain),
@@ -131,16 +165,7 @@ impl Judges {
                 verdict.events.push("fails for a value");
             }
             (Ok(_), None) => verdict.events.push("no judge answers"),
-            (Ok(rows), Some(_)) => {
-                verdict.events.push("confirmed");
-                verdict
-                    .events
-                    .extend((!rows.is_empty()).then_some("has rows"));
-                verdict
-                    .events
-                    .extend((tested.stages > 1).then_some("has stages"));
-                verdict.confirmed = Some(tested);
-            }
+            (Ok(_), Some(_)) => verdict.confirm(tested),
         }
         Ok(verdict)
     }
@@ -190,11 +215,16 @@ fn judge_release(
     }
 }
 
+fn has_rows(case: &Case, run: &Run, expected: &[String]) -> bool {
+    let answer = run.answer.as_ref();
+    answer.is_ok_and(|rows| first_difference(case, rows, expected).is_none())
+}
+
 fn is_too_large(run: &Run) -> bool {
     run.answer.as_ref().is_err_and(|error| error == TOO_LARGE)
 }
 
-fn work_max(case: &Case, judges: [&Run; 2]) -> u64 {
+fn work_max(case: &Case, judges: &[&Run]) -> u64 {
     // A judge that has failed has not done all of its work.
     if judges.iter().any(|judge| judge.answer.is_err()) {
         return u64::MAX;
@@ -204,7 +234,8 @@ fn work_max(case: &Case, judges: [&Run; 2]) -> u64 {
         ONE_TASK => 1,
         _ => u64::from(case.settings.slots),
     };
-    WORK_FACTOR * tasks * judges[0].work.max(judges[1].work).max(WORK_MIN)
+    let work = judges.iter().map(|judge| judge.work);
+    WORK_FACTOR * tasks * work.fold(WORK_MIN, u64::max)
 }
 
 fn check(

@@ -36,13 +36,16 @@ const SHRUNK_OTHERS_MAX: usize = 20;
 #[test]
 fn no_plan_changes_the_answer_of_a_random_query() {
     let released = std::env::var_os("VIVAT_RELEASED");
+    let seeds = of_simulation(SEEDS);
+    let all = seeds.end - seeds.start;
     let mut judges = Judges {
+        always_stores: all <= SEEDS || released.is_some(),
         duckdb: DuckDb::start(&std::env::temp_dir()),
         released: released.map(|path| std::path::absolute(path).unwrap()),
     };
-    let (seeds, mut counts) = (of_simulation(SEEDS), Counts::default());
+    let mut counts = Counts::default();
     let mut faults = BTreeMap::<FaultKind, Vec<u64>>::new();
-    for seed in seeds.clone() {
+    for seed in seeds {
         let case = Case::draw(seed);
         let fault = match judges.judge(&case) {
             Ok(verdict) => {
@@ -80,7 +83,6 @@ fn no_plan_changes_the_answer_of_a_random_query() {
     println!("{counts}");
     assert!(faults.is_empty(), "the seeds of each fault: {faults:?}");
 
-    let all = seeds.end - seeds.start;
     if all >= SEEDS {
         let count = |event| counts.events.get(event).copied().unwrap_or_default();
         assert!(count("has rows") * 2 > all, "most answers must have rows");

@@ -5,9 +5,10 @@ use std::collections::{HashMap, HashSet};
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Distinct, Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Select, SelectItem,
-    SetExpr, TableFactor, UnaryOperator,
+    TableFactor, UnaryOperator,
 };
 
+use super::from::is_column;
 use super::{build, calls, macros};
 use crate::dialect::walk;
 use crate::source::names::unused;
@@ -87,7 +88,7 @@ pub(super) fn name_sort_keys(select: &mut Select, order_by: &OrderBy) {
     let mut taken = HashSet::new();
     for (position, item) in (1_usize..).zip(&mut select.projection) {
         if let SelectItem::UnnamedExpr(expr) = item
-            && !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
+            && !is_column(expr)
             && !calls::is_aggregate(expr)
             && keys
                 .iter()
@@ -175,7 +176,7 @@ fn name_items(items: &mut [SelectItem]) {
 /// Returns true for a subquery like `(select name from u where u.id = t.boss)`. DataFusion names it
 /// after its column, which the outer table or another lookup may have too.
 fn is_lookup(expr: &Expr) -> bool {
-    let has_column = |side: &Expr| walk::has_expr(side, super::from::is_column);
+    let has_column = |side: &Expr| walk::has_expr(side, is_column);
     let joins = |part: &Expr| {
         matches!(part, Expr::BinaryOp { left, op: BinaryOperator::Eq, right }
             if has_column(left) && has_column(right))
@@ -224,15 +225,9 @@ fn derived_name(expr: &Expr) -> String {
         } else if is_lookup(part) {
             *part = build::text("lookup");
         } else if let Expr::Subquery(query) = part
-            && let SetExpr::Select(select) = &mut *query.body
+            && let Some(select) = query.body.as_select()
         {
-            // A subquery is named after its item, which may include the names of its tables.
-            (select.selection, query.order_by, query.limit_clause) = (None, None, None);
-            if let [SelectItem::UnnamedExpr(item)] = select.projection.as_slice()
-                && item.to_string().eq_ignore_ascii_case("count(*)")
-            {
-                *part = item.clone();
-            }
+            *part = subquery_name(select);
         } else if let Expr::BinaryOp { op, .. } = part
             && *op == BinaryOperator::DuckIntegerDivide
         {
@@ -240,4 +235,26 @@ fn derived_name(expr: &Expr) -> String {
         }
     });
     uncast.to_string()
+}
+
+/// A subquery is named after its item, in which plain columns get the names of their tables.
+fn subquery_name(select: &Select) -> Expr {
+    let is_plain = |part: &Expr| matches!(part, Expr::Identifier(_));
+    match select.projection.as_slice() {
+        [SelectItem::UnnamedExpr(item)] if !walk::has_expr(item, is_plain) => item.clone(),
+        [SelectItem::ExprWithAlias { alias, .. }] => Expr::Identifier(alias.clone()),
+        items => {
+            let tables = select.from.iter().map(|table| match &table.relation {
+                TableFactor::Table {
+                    alias: Some(alias), ..
+                }
+                | TableFactor::Derived {
+                    alias: Some(alias), ..
+                } if table.joins.is_empty() => alias.name.to_string(),
+                _ => table.to_string(),
+            });
+            let words = items.iter().map(ToString::to_string).chain(tables);
+            build::text(Vec::from_iter(words).join(" "))
+        }
+    }
 }
