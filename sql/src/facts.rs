@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Result, Statistics};
+use datafusion::common::{Constraints, Result, Statistics};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::EquivalenceProperties;
 use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
@@ -15,33 +15,54 @@ use datafusion::physical_plan::{
 
 use crate::trees::Plan;
 
-/// Hides the order of some rows.
-pub(crate) fn unordered(input: Plan) -> Plan {
-    let mut known = input.equivalence_properties().clone();
-    known.clear_orderings();
-    FactsExec::above(input, known, false)
+/// What DataFusion knows of the rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Facts {
+    /// All but their order.
+    Unordered,
+    /// All but their unique keys.
+    Keyless,
+    /// What it has known of them in the plan.
+    Planned,
+}
+
+impl Facts {
+    pub(crate) fn above(self, input: Plan) -> Plan {
+        let known = input.equivalence_properties().clone();
+        self.derived_from(known, input)
+    }
+
+    fn derived_from(self, mut known: EquivalenceProperties, input: Plan) -> Plan {
+        match self {
+            Self::Unordered => known.clear_orderings(),
+            Self::Keyless => known = known.with_constraints(Constraints::default()),
+            Self::Planned => {}
+        }
+        let properties = PlanProperties::clone(input.properties()).with_eq_properties(known);
+        Arc::new(FactsExec {
+            input,
+            properties: Arc::new(properties),
+            kind: self,
+        })
+    }
 }
 
 /// Gives a task's rows the orders and constants of the operator that was planned for them.
 pub(crate) fn as_planned(input: Plan, planned: &Plan) -> Plan {
-    FactsExec::above(input, planned.equivalence_properties().clone(), true)
+    Facts::Planned.derived_from(planned.equivalence_properties().clone(), input)
 }
 
 #[derive(Debug)]
 pub(crate) struct FactsExec {
     input: Plan,
     properties: Arc<PlanProperties>,
-    is_planned: bool,
+    kind: Facts,
 }
 
 impl FactsExec {
-    fn above(input: Plan, known: EquivalenceProperties, is_planned: bool) -> Plan {
-        let properties = PlanProperties::clone(input.properties()).with_eq_properties(known);
-        Arc::new(Self {
-            input,
-            properties: Arc::new(properties),
-            is_planned,
-        })
+    /// Returns `None` for any other operator.
+    pub(crate) fn kind(plan: &Plan) -> Option<Facts> {
+        plan.downcast_ref::<Self>().map(|facts| facts.kind)
     }
 }
 
@@ -53,10 +74,10 @@ impl DisplayAs for FactsExec {
 
 impl ExecutionPlan for FactsExec {
     fn name(&self) -> &str {
-        if self.is_planned {
-            "PlannedExec"
-        } else {
-            "UnorderedExec"
+        match self.kind {
+            Facts::Unordered => "UnorderedExec",
+            Facts::Keyless => "KeylessExec",
+            Facts::Planned => "PlannedExec",
         }
     }
 
@@ -70,11 +91,14 @@ impl ExecutionPlan for FactsExec {
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> Result<Plan> {
         let input = children.swap_remove(0);
-        Ok(if self.is_planned {
-            as_planned(input, &(self as Plan))
-        } else {
-            unordered(input)
+        Ok(match self.kind {
+            Facts::Planned => as_planned(input, &(self as Plan)),
+            Facts::Unordered | Facts::Keyless => self.kind.above(input),
         })
+    }
+
+    fn maintains_input_order(&self) -> Vec<bool> {
+        vec![self.kind == Facts::Keyless]
     }
 
     fn benefits_from_input_partitioning(&self) -> Vec<bool> {

@@ -13,9 +13,9 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+use datafusion::common::{JoinConstraint, JoinType, NullEquality, Result};
+use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 
@@ -33,6 +33,27 @@ pub(crate) fn with_inputs(plan: Plan, inputs: Vec<Plan>) -> Result<Plan> {
 /// Returns an operator with other inputs, and without the state of an earlier run.
 pub(crate) fn reset_with_inputs(plan: &Plan, inputs: Vec<Plan>) -> Result<Plan> {
     with_inputs(plan.clone(), inputs)?.reset_state()
+}
+
+/// Returns a join in which nulls equal nothing.
+pub(crate) fn join_on(
+    [left, right]: [Arc<LogicalPlan>; 2],
+    join_type: JoinType,
+    keys: Vec<(Expr, Expr)>,
+    filter: Option<Expr>,
+) -> Result<Arc<LogicalPlan>> {
+    let nulls = NullEquality::NullEqualsNothing;
+    let join = Join::try_new(
+        left,
+        right,
+        keys,
+        filter,
+        join_type,
+        JoinConstraint::On,
+        nulls,
+        false,
+    )?;
+    Ok(Arc::new(LogicalPlan::Join(join)))
 }
 
 /// Puts a projection above an aggregate or a window, if `replace` has an expression for the result

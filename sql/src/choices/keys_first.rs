@@ -16,7 +16,7 @@
 use std::sync::Arc;
 
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{Column, JoinConstraint, JoinType, NullEquality, Result};
+use datafusion::common::{Column, JoinType, NullEquality, Result};
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{
@@ -29,7 +29,7 @@ use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use super::{Chooser, Rule, label};
 use crate::inspect::{columns, has_expression};
 use crate::source::Table;
-use crate::trees::RewriteTree;
+use crate::trees::{RewriteTree, join_on};
 
 /// A key must have this many times more values than the limit has rows.
 const REDUCTION_MIN: u64 = 100;
@@ -133,17 +133,13 @@ impl Rewriter<'_> {
 
         let what = format!("the join of {}", label(input));
         self.chooser.note(Rule::KeysFirst, &what, rows as u64);
-        let join = Join::try_new(
-            Arc::new(taken),
-            input.clone(),
+        join_on(
+            [Arc::new(taken), input.clone()],
+            JoinType::RightSemi,
             on,
             None,
-            JoinType::RightSemi,
-            JoinConstraint::On,
-            NullEquality::NullEqualsNothing,
-            false,
-        )?;
-        Ok(Some(Arc::new(LogicalPlan::Join(join))))
+        )
+        .map(Some)
     }
 
     /// Returns true if a plan has only inner joins, and no operator that picks rows. Its keys are

@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{DFSchema, JoinConstraint, JoinType, NullEquality, Result, ScalarValue};
+use datafusion::common::{DFSchema, JoinType, Result, ScalarValue};
 use datafusion::logical_expr::utils::{
     can_hash, conjunction, find_valid_equijoin_key_pair, split_binary, split_conjunction,
 };
@@ -24,7 +24,7 @@ use datafusion::logical_expr::{
 
 use super::expressions::{may_fail, short_circuited};
 use super::{Chooser, Rule, label};
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, join_on};
 
 /// Each branch reads both sides again, and may add two stages.
 const BRANCHES_MAX: usize = 8;
@@ -264,17 +264,7 @@ impl Branch {
         let filter = conjunction(self.rest.iter().cloned().chain(excluded))
             .map(|filter| short_circuited(&filter, &schema))
             .transpose()?;
-        let join = Join::try_new(
-            left,
-            right,
-            self.on.clone(),
-            filter,
-            join_type,
-            JoinConstraint::On,
-            NullEquality::NullEqualsNothing,
-            false,
-        )?;
-        Ok(Arc::new(LogicalPlan::Join(join)))
+        join_on([left, right], join_type, self.on.clone(), filter)
     }
 }
 

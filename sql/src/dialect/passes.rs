@@ -40,10 +40,11 @@ use futures_util::FutureExt;
 use super::growth::{fences, filters, formulas, pins, repeats};
 use super::rules::unique_keys::{self, SoundRelations, forget_keys};
 use super::rules::{
-    correlated_in, day_shifts, decimals, distinct_keys, durations, extremes, grouping_sets, guards,
-    inherited_order, integers, join_keys, join_orders, joins, lateral, like_pieces, logarithms,
-    lookups, lost_orders, mixed_orders, moving_frames, multisets, nan, nested_order, operands,
-    ordered_lists, random_keys, result_names, running, shifted_sums, sort_columns, times, zeros,
+    correlated_in, day_shifts, decimals, distinct_keys, durations, extremes, group_keys,
+    grouping_sets, guards, inherited_order, integers, join_keys, join_orders, joins, lateral,
+    like_pieces, logarithms, lookups, lost_orders, mixed_orders, moving_frames, multisets, nan,
+    nested_order, operands, ordered_lists, random_keys, result_names, running, shifted_sums,
+    sort_columns, times, zeros,
 };
 use super::syntax::names::Spellings;
 use super::syntax::rewrite::volatile::VolatileTables;
@@ -449,17 +450,10 @@ fn choose(plan: LogicalPlan, chooser: &Chooser, state: &SessionState) -> Result<
         or_union::split_joins(plan, chooser)
     })?;
 
-    // Broadcasts the smaller side of a join that still has no keys. `ranges.slt`
-    let chosen = for_speed("broadcast_smaller_side", chosen, |plan| {
-        range_join::broadcast_smaller_side(plan, chooser)
-    })?;
-
     // Counts the distinct values of many groups without a hash set for each. `groups.slt`
-    let chosen = for_speed("distinct_pairs", chosen, |plan| {
+    for_speed("distinct_pairs", chosen, |plan| {
         distinct_pairs::count_pairs(plan, chooser)
-    })?;
-
-    Ok(chosen)
+    })
 }
 
 /// Returns DataFusion's rules for physical plans, with ours among them.
@@ -473,10 +467,15 @@ pub(crate) fn physical_rules(tuning: Tuning) -> Vec<Arc<dyn PhysicalOptimizerRul
             let shuffle = move |plan| joins::hash_instead(plan, tuning);
             rules.extend([rule, hooks::physical("hash_instead", shuffle)]);
         } else if rule.name() == EnsureRequirements::new().name() {
-            // Keeps the sorts above a join of two sorted inputs. `inferences.slt`
-            let hide = hooks::physical("hide_join_orders", join_orders::hide);
-            let show = hooks::physical("show_join_orders", join_orders::show);
-            rules.extend([hide, rule, show]);
+            // Keeps the sorts above a join of two sorted inputs, and those above groups whose
+            // columns have moved. `inferences.slt`
+            rules.extend([
+                hooks::physical("hide_join_orders", join_orders::hide),
+                hooks::physical("hide_group_keys", group_keys::hide),
+                rule,
+                hooks::physical("show_join_orders", join_orders::show),
+                hooks::physical("show_group_keys", group_keys::show),
+            ]);
         } else {
             rules.push(rule);
         }

@@ -27,8 +27,8 @@ use super::kinds::Difference;
 use super::suspects::Suspects;
 use super::values;
 use crate::functions::intervals::GUESSED_DAYS;
+use crate::functions::markers::WHOLE;
 use crate::functions::self_sorting::sorts_itself;
-use crate::functions::whole::WHOLE;
 use crate::inspect::date_part;
 
 pub(super) const WATCH: &str = "watch";

@@ -5,11 +5,10 @@
 //! A watch costs nothing once it has found a value.
 //!
 //! A watch is a call, and DataFusion plans calls differently from casts and operators. `disguise`
-//! and `bounds` make up for that, and so do the dialect's rules for keys (`join_keys`, `lookups`).
+//! makes up for that, and so do the dialect's rules for keys (`join_keys`, `lookups`).
 //! The search of queries has watched expressions in each of those places.
 
 mod average;
-mod bounds;
 mod disguise;
 mod expressions;
 mod json;
@@ -18,7 +17,6 @@ mod sorts;
 mod suspects;
 mod values;
 
-pub(crate) use self::bounds::with_unwatched_bounds;
 pub(crate) use self::disguise::{disguise_watches, restore_watches};
 pub(crate) use self::expressions::{has_watch, is_watch, watching_rule};
 pub(crate) use self::json::WatchedJson;

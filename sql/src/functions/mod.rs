@@ -6,6 +6,7 @@ pub(crate) mod decimal_sum;
 pub(crate) mod frequencies;
 pub(crate) mod intervals;
 mod json;
+pub(crate) mod markers;
 pub(crate) mod patterns;
 pub(crate) mod quantiles;
 mod regexp;
@@ -13,7 +14,6 @@ pub(crate) mod replacements;
 pub(crate) mod self_sorting;
 pub(crate) mod strptime;
 pub(crate) mod summaries;
-pub(crate) mod whole;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock};

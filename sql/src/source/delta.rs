@@ -21,7 +21,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::inspect::Inferred;
 use super::{Inspection, no_table, parquet, stated};
 use crate::delta::read::{Bounds, Deletions, DeltaTable};
-use crate::differences::with_unwatched_bounds;
 
 /// Of a table with more files, the statistics come from the log alone.
 const FOOTERS_MAX: usize = 64;
@@ -160,7 +159,6 @@ pub(super) fn may_pass(
     let columns = DFSchema::try_from(schema.clone()).ok()?;
     let filter = session
         .create_physical_expr(unnormalize_col(filter.clone()), &columns)
-        .and_then(with_unwatched_bounds)
         .ok()?;
     let pruning = PruningPredicateBuilder::new().with_file_schema(Arc::clone(schema));
     pruning.build(filter)?.prune(bounds).ok()

@@ -168,27 +168,3 @@ fn float_that_becomes_null_in_json_gets_a_remark() {
         assert_eq!(found.count(), expected, "{selected} as {format}");
     }
 }
-
-#[test]
-fn watched_cast_skips_only_the_row_groups_that_rounding_would_skip_too() {
-    let files = Files::new(&[]);
-    files.save("t.parquet", "parquet", "from (values (3.6), (3.7)) t(x)");
-    // The watch would remark on any row that is read.
-    for (condition, is_read) in [
-        ("x::int > 3", true),
-        ("x::int = 4", true),
-        ("x::int > 4", false),
-        ("2 > try_cast(x as bigint)", false),
-        ("x::int = 0 or x::int between 5 and 9", false),
-        ("x::int in (9, 5, 7, 11)", false),
-    ] {
-        let query = format!("select count(*) n from 't.parquet' where {condition}");
-        assert_eq!(files.answer(ONE_TASK, &query), "n|0");
-        let details = files.ran.take().details;
-        assert_eq!(
-            details.all::<DialectRemark>().count(),
-            usize::from(is_read),
-            "{condition}"
-        );
-    }
-}

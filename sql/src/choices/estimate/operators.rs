@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{JoinType, Result, ScalarValue};
+use datafusion::common::{JoinType, Result};
 use datafusion::datasource::source_as_provider;
 use datafusion::functions_table::generate_series::{
     GenerateSeriesTable, GenericSeriesState, TimestampValue,
 };
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{
-    Aggregate, Expr, FetchType, Join, LogicalPlan, MaterializedCtePlan, TableScan, Union, Values,
+    Aggregate, Expr, FetchType, Join, LogicalPlan, MaterializedCtePlan, TableScan, Union,
 };
 use parking_lot::Mutex;
 
@@ -77,7 +77,13 @@ impl Estimator<'_> {
             LogicalPlan::TableScan(scan) => return self.scan(scan),
             LogicalPlan::Join(join) => return Some(self.join(join)),
             LogicalPlan::Union(union) => return self.union(union),
-            LogicalPlan::Values(values) => return Some(literals(values)),
+            LogicalPlan::Values(values) => {
+                return Some(Estimate::new(
+                    values.values.len() as f64,
+                    schema,
+                    Vec::new(),
+                ));
+            }
             LogicalPlan::EmptyRelation(_) => return Some(Estimate::new(1.0, schema, Vec::new())),
             LogicalPlan::RecursiveQuery(_) => return None,
             LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table)) => {
@@ -205,21 +211,6 @@ fn grouped(aggregate: &Aggregate, input: &Estimate) -> Option<Estimate> {
         &aggregate.schema,
         columns,
     ))
-}
-
-fn literals(values: &Values) -> Estimate {
-    let rows = values.values.len() as f64;
-    let columns = (0..values.schema.fields().len()).map(|index| {
-        let items = values
-            .values
-            .iter()
-            .filter_map(|row| row.get(index)?.clone().unalias().as_literal().cloned());
-        let profile = ScalarValue::iter_to_array(items)
-            .ok()
-            .and_then(|items| Profile::from_sample(&items, rows));
-        ColumnEstimate::new(Source::Known(profile.unwrap_or(Profile::UNKNOWN)))
-    });
-    Estimate::new(rows, &values.schema, columns.collect())
 }
 
 /// Returns the profile of `range()` or `generate_series()`.

@@ -3,13 +3,14 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use datafusion::common::{Column, DFSchemaRef, JoinConstraint, JoinType, NullEquality, Result};
+use datafusion::common::{Column, DFSchemaRef, JoinType, Result};
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{Expr, Filter, Join, LogicalPlan, Projection};
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Projection};
 
 use super::graph::{JoinGraph, Key, TableSet};
 use super::search::Order;
 use crate::choices::expressions::without_overflow;
+use crate::trees::join_on;
 
 /// Returns a plan with the columns of `schema`, which are those of the written joins.
 pub(super) fn join_in_order(
@@ -93,17 +94,7 @@ impl Chain<'_> {
         filters.extend(fallible.iter().map(|condition| condition.expr.clone()));
 
         let mut filters = filters.into_iter();
-        let join = Join::try_new(
-            left,
-            right,
-            on,
-            filters.next(),
-            JoinType::Inner,
-            JoinConstraint::On,
-            NullEquality::NullEqualsNothing,
-            false,
-        )?;
-        self.plan = Arc::new(LogicalPlan::Join(join));
+        self.plan = join_on([left, right], JoinType::Inner, on, filters.next())?;
         for filter in filters {
             self.plan = Arc::new(LogicalPlan::Filter(Filter::try_new(
                 filter,

@@ -21,10 +21,9 @@ mod sides;
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{JoinType, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{Expr, LogicalPlan, Operator, Projection};
 use datafusion::physical_expr::AcrossPartitions;
 use datafusion::physical_plan::joins::NestedLoopJoinExec;
 use datafusion::physical_plan::joins::utils::{ColumnIndex, build_join_schema};
@@ -38,8 +37,9 @@ use futures_util::{TryStreamExt, stream};
 
 use self::bounds::Condition;
 pub(crate) use self::keyed::with_optional_index;
-use super::{Chooser, Rule, label};
-use crate::trees::{Plan, RewritePlan, RewriteTree, reset_with_inputs};
+use super::{Chooser, Rule};
+use crate::inspect::estimated_rows;
+use crate::trees::{Plan, RewriteTree, reset_with_inputs};
 
 type ExprRef = Arc<dyn PhysicalExpr>;
 
@@ -48,55 +48,6 @@ const LEFT: usize = 0;
 const RIGHT: usize = 1;
 /// With so few rows on the left side, the nested loop is faster.
 const LOOPED_ROWS_MAX: usize = 8;
-/// A left side of fewer rows costs little to broadcast.
-const SWAPPED_ROWS_MIN: u64 = 10_000;
-
-/// Makes the smaller side of each range join its left one, which all tasks read. DataFusion
-/// does so only if it knows both sizes, and it knows none of `range()` or `unnest`.
-pub(crate) fn broadcast_smaller_side(plan: LogicalPlan, chooser: &Chooser) -> Result<LogicalPlan> {
-    if !chooser.is_on(Rule::RangeIndex) {
-        return Ok(plan);
-    }
-    let swapped = plan.rewrite_up_with_subqueries(|plan| {
-        let LogicalPlan::Join(join) = &plan else {
-            return Ok(Transformed::no(plan));
-        };
-        if !join.on.is_empty() || !join.filter.as_ref().is_some_and(has_inequality) {
-            return Ok(Transformed::no(plan));
-        }
-        let [left, right] = [&join.left, &join.right].map(|side| chooser.estimate(side).rows());
-        let smaller = if left <= right {
-            &join.left
-        } else {
-            &join.right
-        };
-        let what = format!("{} is the smaller side", label(smaller));
-        chooser.note(Rule::RangeIndex, &what, left.min(right));
-
-        let has_mark = matches!(join.join_type, JoinType::LeftMark | JoinType::RightMark);
-        let may_swap = right < left / 2 && !has_mark && !join.null_aware;
-        if !may_swap || !chooser.accepts(Rule::RangeIndex, left >= SWAPPED_ROWS_MIN) {
-            return Ok(Transformed::no(plan));
-        }
-        let columns = join.schema.iter().map(Expr::from).collect();
-        let mut join = join.clone();
-        std::mem::swap(&mut join.left, &mut join.right);
-        join.join_type = join.join_type.swap();
-        let join = Arc::new(LogicalPlan::Join(join).recompute_schema()?);
-        let as_before = Projection::try_new(columns, join)?;
-        Ok(Transformed::yes(LogicalPlan::Projection(as_before)))
-    });
-    Ok(swapped?.data)
-}
-
-fn has_inequality(condition: &Expr) -> bool {
-    let inequalities = [Operator::Lt, Operator::LtEq, Operator::Gt, Operator::GtEq];
-    condition
-        .exists(|expr| {
-            Ok(matches!(expr, Expr::BinaryExpr(both) if inequalities.contains(&both.op)))
-        })
-        .unwrap_or(false)
-}
 
 /// Replaces each nested loop whose condition has an inequality between its sides.
 pub(crate) fn replace_nested_loops(plan: Plan, chooser: &Chooser) -> Result<Plan> {
@@ -107,6 +58,8 @@ pub(crate) fn replace_nested_loops(plan: Plan, chooser: &Chooser) -> Result<Plan
         if let Some(join) = nested_loop(&plan)
             && let Some(condition) = join.filter().and_then(Condition::from_filter)
         {
+            let rows = estimated_rows(join.left()).unwrap_or_default();
+            chooser.note(Rule::RangeIndex, "the side that all tasks read", rows);
             let kind = (*join.join_type(), join.projection().as_deref());
             let join: Plan = Arc::new(RangeJoinExec::new(&plan, kind, condition, chooser));
             return Ok(Transformed::yes(join));

@@ -18,7 +18,7 @@ use super::zones::is_utc;
 use super::{quotients, zones};
 use crate::dialect::growth::may_copy;
 use crate::functions::PIN;
-use crate::functions::whole::WHOLE;
+use crate::functions::markers::WHOLE;
 use crate::inspect::{columns, date_part};
 
 impl Coercion {

@@ -60,27 +60,14 @@ pub(crate) fn coerce_operands(binary: &mut RawBinaryExpr, schema: &DFSchema) -> 
     }
     coerce_number(left, schema)?;
     coerce_number(right, schema)?;
-    Coercion::default().binary(
-        [left, right],
-        Scope {
-            schema,
-            inputs: &[],
-        },
-        place,
-    )
+    Coercion::default().binary([left, right], Scope::new(schema), place)
 }
 
 /// Rewrites the arguments of a call while the plan is built, if DataFusion would refuse them.
 pub(crate) fn coerce_arguments(raw: &mut RawScalarExpr, schema: &DFSchema) -> Result<()> {
     let original = ScalarFunction::new_udf(raw.func.clone(), raw.args.clone());
     let (mut pass, mut call) = (Coercion::default(), original.clone());
-    pass.call(
-        &mut call,
-        Scope {
-            schema,
-            inputs: &[],
-        },
-    )?;
+    pass.call(&mut call, Scope::new(schema))?;
     if pass.has_changed && Expr::ScalarFunction(original).get_type(schema).is_err() {
         raw.args = call.args;
     }
@@ -89,10 +76,7 @@ pub(crate) fn coerce_arguments(raw: &mut RawScalarExpr, schema: &DFSchema) -> Re
 
 /// Makes a number of a choice like `ifnull(n, '0')` where only a number can stand.
 pub(crate) fn coerce_number(expr: &mut Expr, schema: &DFSchema) -> Result<()> {
-    let scope = Scope {
-        schema,
-        inputs: &[],
-    };
+    let scope = Scope::new(schema);
     if let Some(choice) = pinned(expr).filter(|_| scope.data_type(expr).is_string()) {
         *expr = choice.clone();
     }
@@ -105,7 +89,6 @@ pub(crate) fn coerce_number(expr: &mut Expr, schema: &DFSchema) -> Result<()> {
 
 /// Rewrites the division of `//` while the plan is built, if its operands are known to be integers.
 pub(crate) fn coerce_quotient(mut division: Expr, schema: &DFSchema) -> Expr {
-    let inputs = &[];
-    quotients::truncate(&mut division, Scope { schema, inputs });
+    quotients::truncate(&mut division, Scope::new(schema));
     division
 }

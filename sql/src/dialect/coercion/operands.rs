@@ -21,6 +21,11 @@ pub(super) struct Scope<'s> {
 }
 
 impl<'s> Scope<'s> {
+    pub(super) fn new(schema: &'s DFSchema) -> Self {
+        let inputs = &[];
+        Self { schema, inputs }
+    }
+
     pub(super) fn from_plan(plan: &'s &'s LogicalPlan) -> Self {
         Self {
             schema: plan.schema(),

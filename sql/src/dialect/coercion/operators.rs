@@ -119,14 +119,7 @@ impl Coercion {
             }
             if field.data_type().is_decimal() {
                 let cells = rows.iter_mut().map(|row| &mut row[column]);
-                self.all(
-                    cells,
-                    Scope {
-                        schema,
-                        inputs: &[],
-                    },
-                    Place::Arguments,
-                )?;
+                self.all(cells, Scope::new(schema), Place::Arguments)?;
             }
         }
         LogicalPlanBuilder::values(rows)?.build()

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, cast};
 
 use super::operands::Scope;
 use super::table::INTEGER_DIGITS;
-use crate::functions::whole::WHOLE;
+use crate::functions::markers::WHOLE;
 use crate::inspect::pinned;
 use crate::lineage::{Origin, origin};
 

@@ -13,12 +13,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::{
-    Aggregate, ColumnarValue, Expr, FetchType, LogicalPlan, Projection, ReturnFieldArgs,
-    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SkipType, Volatility, ident,
+    Aggregate, Expr, FetchType, LogicalPlan, Projection, SkipType, Volatility, ident,
 };
 use datafusion::optimizer::eliminate_outer_join::EliminateOuterJoin;
 use datafusion::optimizer::push_down_limit::PushDownLimit;
@@ -26,6 +24,7 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use super::{HEIGHT_MAX, INLINED_NODES_MAX, operands, weight};
 use crate::choices::expressions::has_failing_column;
+use crate::functions::markers::mark;
 use crate::lineage::{Origin, origin};
 use crate::probe::threshold;
 use crate::trees::{RewritePlan, RewriteTree};
@@ -111,7 +110,7 @@ pub(super) fn fence(expr: &Expr) -> Expr {
     let columns = BTreeSet::from_iter(expr.column_refs());
     let mut arguments = vec![expr.clone()];
     arguments.extend(columns.into_iter().cloned().map(Expr::Column));
-    ScalarUDF::from(Fence(Signature::variadic_any(Volatility::Volatile))).call(arguments)
+    mark(FENCE, Volatility::Volatile, arguments)
 }
 
 fn is_fence(expr: &Expr) -> bool {
@@ -256,34 +255,5 @@ impl Size {
     fn is_too_large(self) -> bool {
         self.inlined_nodes > threshold(INLINED_NODES_MAX, 4)
             || (self.inlined_nodes > 0 && self.height > HEIGHT_MAX)
-    }
-}
-
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Fence(Signature);
-
-impl ScalarUDFImpl for Fence {
-    fn name(&self) -> &str {
-        FENCE
-    }
-
-    fn schema_name(&self, arguments: &[Expr]) -> Result<String> {
-        Ok(arguments[0].schema_name().to_string())
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.0
-    }
-
-    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
-        Ok(given[0].clone())
-    }
-
-    fn return_field_from_args(&self, call: ReturnFieldArgs<'_>) -> Result<FieldRef> {
-        Ok(call.arg_fields[0].clone())
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        Ok(call.args[0].clone())
     }
 }

@@ -16,7 +16,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
 
-use crate::facts::{FactsExec, unordered};
+use crate::facts::{Facts, FactsExec};
 use crate::trees::{Plan, RewriteTree, Rewritten, with_inputs};
 
 /// Hides the order at every join, before DataFusion adds and removes sorts.
@@ -24,12 +24,15 @@ pub(crate) fn hide(plan: Plan) -> Rewritten<Plan> {
     plan.rewrite_up(|plan| {
         // A merge needs the order of both inputs, so that of its output is hidden.
         if plan.is::<SortMergeJoinExec>() {
-            return Ok(Transformed::yes(unordered(plan)));
+            return Ok(Transformed::yes(Facts::Unordered.above(plan)));
         }
         let Some(join) = plan.downcast_ref::<HashJoinExec>() else {
             return Ok(Transformed::no(plan));
         };
-        let inputs = vec![unordered(join.left().clone()), join.right().clone()];
+        let inputs = vec![
+            Facts::Unordered.above(join.left().clone()),
+            join.right().clone(),
+        ];
         with_inputs(plan, inputs).map(Transformed::yes)
     })
 }
@@ -52,7 +55,7 @@ fn shown(build: &Plan, is_probe_sorted: bool) -> Result<Plan> {
     let [input] = inputs[..] else {
         return Ok(build.clone());
     };
-    if build.is::<FactsExec>() {
+    if FactsExec::kind(build) == Some(Facts::Unordered) {
         let is_needed = is_probe_sorted && input.output_ordering().is_some();
         return Ok(if is_needed { build } else { input }.clone());
     }

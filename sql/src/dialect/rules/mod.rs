@@ -6,6 +6,7 @@ pub(crate) mod decimals;
 pub(crate) mod distinct_keys;
 pub(crate) mod durations;
 pub(crate) mod extremes;
+pub(crate) mod group_keys;
 pub(crate) mod grouping_sets;
 pub(crate) mod guards;
 pub(crate) mod inherited_order;

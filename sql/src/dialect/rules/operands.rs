@@ -16,7 +16,8 @@ use datafusion::sql::sqlparser::ast::BinaryOperator;
 
 use crate::dialect::coercion::{self, INTEGER_DIGITS};
 use crate::dialect::growth::pins;
-use crate::functions::{ADDEND, PIN, intervals, patterns, whole};
+use crate::functions::markers::{WHOLE, mark};
+use crate::functions::{ADDEND, PIN, intervals, patterns};
 
 /// Holds every unsigned 64-bit integer.
 const SIGNED: DataType = DataType::Decimal128(INTEGER_DIGITS, 0);
@@ -90,7 +91,8 @@ impl ExprPlanner for OperandTypes {
         }
         if is_whole {
             let quotient = coercion::coerce_quotient(left / right, schema);
-            return Ok(PlannerResult::Planned(whole::mark(quotient)));
+            let whole = mark(WHOLE, Volatility::Immutable, vec![quotient]);
+            return Ok(PlannerResult::Planned(whole));
         }
         Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }))
     }

@@ -27,7 +27,6 @@ use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapter
 
 use super::footer::DISPLAY;
 use super::roles::WithRole;
-use crate::differences::with_unwatched_bounds;
 use crate::source::Refusal;
 use crate::types::{conform, contains, counterpart, path_to};
 
@@ -66,7 +65,7 @@ struct Located {
 
 impl PhysicalExprAdapter for Adapter {
     fn rewrite(&self, expr: ExprRef) -> Result<ExprRef> {
-        let rewritten = with_unwatched_bounds(expr)?.transform_down(|expr| {
+        let rewritten = expr.transform_down(|expr| {
             let replacement = if let Some(WithRole { role, condition }) = expr.downcast_ref() {
                 Some(role.give(self.rewrite(condition.clone())?))
             } else if let Some(located) = self.locate(&expr)? {

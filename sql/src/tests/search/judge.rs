@@ -143,16 +143,16 @@ impl Judges {
             check(case, way, &run.answer, expected)?;
         }
         if let Some(binary) = &self.released {
-            let (event, fault) = judge_release(case, runner.in_release(binary), expected);
+            let answer = runner.in_release(binary, &case.settings.rules);
+            let (event, fault) = judge_release(case, answer, expected);
             verdict.events.push(event);
             verdict.release_fault = fault;
-            let only_rules = Settings {
-                rules: case.settings.rules.clone(),
-                ..Settings::default()
-            };
-            if verdict.release_fault.is_none()
-                && tested.answer.is_err()
-                && let Err(message) = runner.tested(&only_rules, u64::MAX).answer
+
+            let usual = Settings::default();
+            if tested.answer.is_err()
+                && let Err(message) = runner.tested(&usual, u64::MAX).answer
+                && let (_, None) =
+                    judge_release(case, runner.in_release(binary, &usual.rules), expected)
             {
                 return Err(needless_error("the last release answers", &message));
             }

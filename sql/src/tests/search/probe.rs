@@ -22,10 +22,12 @@ use vivat_engine::CancelFlag;
 use crate::trees::Plan;
 
 /// The rules of the two optimizers without which some query cannot run.
-const NEEDED_RULES: [&str; 18] = [
+const NEEDED_RULES: [&str; 20] = [
     "forget_keys",
     "hide_join_orders",
     "show_join_orders",
+    "hide_group_keys",
+    "show_group_keys",
     "eliminate_duplicated_expr",
     "rewrite_set_comparison",
     "simplify_expressions",

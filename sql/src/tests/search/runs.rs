@@ -188,13 +188,13 @@ impl<'c> Runner<'c> {
         duckdb.run(&format!("{tables} {query}"))
     }
 
-    pub(super) fn in_release(&self, binary: &Path) -> Answer {
+    pub(super) fn in_release(&self, binary: &Path, rules: &str) -> Answer {
         let output = self.files.dir.path().join("released.parquet");
         let mut command = Command::new(binary);
         command
             .current_dir(self.files.dir.path())
             .env_remove("VIVAT_CLUSTER")
-            .env("VIVAT_PLAN_RULES", &self.case.settings.rules)
+            .env("VIVAT_PLAN_RULES", rules)
             .args(["sql", "-q", &self.case.statement.script().text()])
             .args(["--timeout", &format!("{}s", DEADLINE.as_secs())])
             .args(["--output-format", "parquet", "--output"])

@@ -1,4 +1,4 @@
-//! Marks a division that is meant to drop its remainder, so that it gets no remark.
+//! Calls that only mark an expression for a later pass. They give its values, under its name.
 
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result;
@@ -7,18 +7,20 @@ use datafusion::logical_expr::{
     Volatility,
 };
 
+/// Marks a division that is meant to drop its remainder, so that it gets no remark.
 pub(crate) const WHOLE: &str = "whole";
 
-pub(crate) fn mark(division: Expr) -> Expr {
-    ScalarUDF::from(Whole(Signature::any(1, Volatility::Immutable))).call(vec![division])
+/// Returns a call that gives its first argument.
+pub(crate) fn mark(name: &'static str, volatility: Volatility, arguments: Vec<Expr>) -> Expr {
+    ScalarUDF::from(Marker(name, Signature::variadic_any(volatility))).call(arguments)
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Whole(Signature);
+struct Marker(&'static str, Signature);
 
-impl ScalarUDFImpl for Whole {
+impl ScalarUDFImpl for Marker {
     fn name(&self) -> &str {
-        WHOLE
+        self.0
     }
 
     fn schema_name(&self, arguments: &[Expr]) -> Result<String> {
@@ -26,7 +28,7 @@ impl ScalarUDFImpl for Whole {
     }
 
     fn signature(&self) -> &Signature {
-        &self.0
+        &self.1
     }
 
     fn return_type(&self, given: &[DataType]) -> Result<DataType> {
