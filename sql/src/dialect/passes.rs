@@ -300,6 +300,14 @@ pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         if rule.name() == EliminateJoin::new().name() {
             continue;
         }
+        // Reaches a lateral subquery within another. `inferences.slt`
+        if rule.name() == "decorrelate_lateral_join" {
+            rules.push(hooks::logical(
+                "decorrelate_lateral_join",
+                lateral::decorrelate,
+            ));
+            continue;
+        }
         // Keeps rules from dropping keys of sorts and groups. `inferences.slt`
         if unique_keys::READERS.contains(&rule.name()) {
             rules.push(hooks::logical("forget_keys", forget_keys));

@@ -26,6 +26,12 @@ use crate::trees::RewritePlan;
 pub(crate) fn narrow_tables(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
     let narrowed = plan.rewrite_up_with_subqueries(|mut plan| {
         let has_changed = match &mut plan {
+            // The tables that it reads may then have no reader either.
+            LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table))
+                if table.scans()?.is_empty() =>
+            {
+                return Ok(Transformed::yes(LogicalPlan::clone(&table.continuation)));
+            }
             LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table)) => narrow(table, state)?,
             _ => false,
         };
@@ -39,7 +45,7 @@ fn narrow(table: &mut MaterializedCte, state: &SessionState) -> Result<bool> {
     let mut readers = Vec::new();
     add_readers(&table.continuation, table.id, &mut readers)?;
     // The counts differ if the table is declared once more below, or if a reader was missed.
-    if readers.is_empty() || readers.len() != table.scans()?.len() {
+    if readers.len() != table.scans()?.len() {
         return Ok(false);
     }
 

@@ -6,9 +6,9 @@ use datafusion::arrow::datatypes::{DECIMAL256_MAX_PRECISION, DataType};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::{
-    Aggregate, AggregateUDF, BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan,
+    Aggregate, AggregateUDF, Between, BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan,
     Projection, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, Window,
-    WindowFunctionDefinition, cast, lit,
+    WindowFunctionDefinition, binary_expr, cast, lit,
 };
 
 use crate::functions::arithmetic::Arithmetic;
@@ -34,6 +34,11 @@ pub(crate) fn check_arithmetic(sum: Expr, schema: &DFSchema) -> Rewritten<Expr> 
             result,
         )));
     }
+    if let Some(comparison) = mirrored(&sum)
+        && comparison.any_column_refs()
+    {
+        return Ok(Transformed::yes(comparison));
+    }
 
     let Expr::BinaryExpr(BinaryExpr { left, op, right }) = &sum else {
         return Ok(Transformed::no(sum));
@@ -55,6 +60,39 @@ fn checked_call(operator: Arithmetic, operands: [Expr; 2], result: DataType) -> 
         signature: Signature::exact(vec![result; 2], Volatility::Immutable),
     });
     checked.call(operands.into())
+}
+
+/// Returns `x > -5` for `-x < 5`, because scans cannot skip rows by a call.
+fn mirrored(comparison: &Expr) -> Option<Expr> {
+    match comparison {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
+            let swapped = op.swap()?;
+            Some(binary_expr(opposite(left)?, swapped, opposite(right)?))
+        }
+        Expr::Between(range) => Some(Expr::Between(Between::new(
+            Box::new(opposite(&range.expr)?),
+            range.negated,
+            Box::new(opposite(&range.high)?),
+            Box::new(opposite(&range.low)?),
+        ))),
+        _ => None,
+    }
+}
+
+/// Returns `-5` for `5`, and `x` for the call that has replaced `-x`.
+fn opposite(integer: &Expr) -> Option<Expr> {
+    match integer {
+        Expr::Literal(ScalarValue::Int64(Some(value)), _) => value.checked_neg().map(lit),
+        Expr::ScalarFunction(call) if call.name() == "minus" => match &call.args[..] {
+            [Expr::Literal(zero, _), number]
+                if *zero == ScalarValue::new_zero(&zero.data_type()).ok()? =>
+            {
+                Some(number.clone())
+            }
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]

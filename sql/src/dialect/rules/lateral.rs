@@ -15,6 +15,8 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinType, NullHandling, Result, UnnestOptions, plan_err};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection, lit};
+use datafusion::optimizer::decorrelate_lateral_join::DecorrelateLateralJoin;
+use datafusion::optimizer::{OptimizerContext, OptimizerRule};
 
 use super::lookups::is_equality;
 use crate::trees::{RewritePlan, RewriteTree, Rewritten};
@@ -40,6 +42,19 @@ pub(crate) fn inline(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
             )
         }
         _ => Ok(Transformed::no(plan)),
+    })
+}
+
+/// Runs DataFusion's rule that makes joins of lateral subqueries, also on those within others. In a
+/// query with a further subquery it skips them, and a later rule drops the columns that they read.
+pub(crate) fn decorrelate(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    let config = OptimizerContext::new();
+    plan.transform_down_with_subqueries(|plan| {
+        let joined = DecorrelateLateralJoin::new().rewrite(plan, &config)?;
+        Ok(Transformed::new_transformed(
+            joined.data,
+            joined.transformed,
+        ))
     })
 }
 

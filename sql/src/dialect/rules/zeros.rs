@@ -27,10 +27,9 @@ pub(crate) fn in_calls(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
         Expr::WindowFunction(call) => {
             let call = &mut call.params;
             let distinct = call.args.first_mut().filter(|_| call.distinct);
-            let keys = call
-                .partition_by
-                .iter_mut()
-                .chain(all_but_last(&mut call.order_by));
+            // The last key counts too, because it tells which rows are peers.
+            let order = call.order_by.iter_mut().map(|key| &mut key.expr);
+            let keys = call.partition_by.iter_mut().chain(order);
             add_zero(keys.chain(distinct), schema)?
         }
         // Its order must stay equal to its argument.
