@@ -35,6 +35,12 @@ pub(crate) fn reset_with_inputs(plan: &Plan, inputs: Vec<Plan>) -> Result<Plan> 
     with_inputs(plan.clone(), inputs)?.reset_state()
 }
 
+/// Returns a projection of a plan.
+pub(crate) fn project(columns: Vec<Expr>, input: Arc<LogicalPlan>) -> Result<Arc<LogicalPlan>> {
+    let projection = Projection::try_new(columns, input)?;
+    Ok(Arc::new(LogicalPlan::Projection(projection)))
+}
+
 /// Returns a join in which nulls equal nothing.
 pub(crate) fn join_on(
     [left, right]: [Arc<LogicalPlan>; 2],

@@ -19,12 +19,12 @@ use datafusion::logical_expr::utils::{
 };
 use datafusion::logical_expr::{
     Expr, ExprSchemable, Filter, Join, LogicalPlan, MaterializedCte, MaterializedCteId,
-    MaterializedCtePlan, MaterializedCteScan, Operator, Projection, Union, lit,
+    MaterializedCtePlan, MaterializedCteScan, Operator, Union, lit,
 };
 
 use super::expressions::{may_fail, short_circuited};
 use super::{Chooser, Rule, label};
-use crate::trees::{RewritePlan, join_on};
+use crate::trees::{RewritePlan, join_on, project};
 
 /// Each branch reads both sides again, and may add two stages.
 const BRANCHES_MAX: usize = 8;
@@ -405,7 +405,5 @@ fn with_nulls(side: Arc<LogicalPlan>, join: &Join) -> Result<Arc<LogicalPlan>> {
                 .alias_qualified(column.relation, column.name)
         });
     }
-    Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(
-        columns, side,
-    )?)))
+    project(columns, side)
 }

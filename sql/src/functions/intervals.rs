@@ -10,7 +10,9 @@ use datafusion::arrow::datatypes::{
 };
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::Result;
-use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, Volatility, cast, create_udf};
+use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, cast};
+
+use super::scalar;
 
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 pub(crate) const NANOSECONDS_PER_DAY: i64 = 86_400_000_000_000;
@@ -18,37 +20,19 @@ pub(crate) const NANOSECONDS_PER_DAY: i64 = 86_400_000_000_000;
 /// Calls are equal only if they share the function, and `group by` compares them.
 static TIMES: LazyLock<ScalarUDF> = LazyLock::new(|| {
     let operands = vec![INTERVAL, DataType::Int64];
-    create_udf(
-        "interval_times",
-        operands,
-        INTERVAL,
-        Volatility::Immutable,
-        Arc::new(multiply),
-    )
+    scalar("interval_times", operands, INTERVAL, multiply)
 });
 
 static SCALED: LazyLock<ScalarUDF> = LazyLock::new(|| {
     let operands = vec![INTERVAL, DataType::Float64];
     let function = |operands: &[_]| scale(operands, |count, factor| count * factor);
-    create_udf(
-        "interval_scaled",
-        operands,
-        INTERVAL,
-        Volatility::Immutable,
-        Arc::new(function),
-    )
+    scalar("interval_scaled", operands, INTERVAL, function)
 });
 
 static DIVIDED: LazyLock<ScalarUDF> = LazyLock::new(|| {
     let operands = vec![INTERVAL, DataType::Float64];
     let function = |operands: &[_]| scale(operands, |count, divisor| count / divisor);
-    create_udf(
-        "interval_divided",
-        operands,
-        INTERVAL,
-        Volatility::Immutable,
-        Arc::new(function),
-    )
+    scalar("interval_divided", operands, INTERVAL, function)
 });
 
 /// Multiplies an interval or a duration. With an integer, the product is exact.
@@ -135,15 +119,8 @@ fn product(interval: IntervalMonthDayNano, factor: i64) -> Option<IntervalMonthD
     ))
 }
 
-static LENGTH: LazyLock<ScalarUDF> = LazyLock::new(|| {
-    create_udf(
-        "interval_length",
-        vec![INTERVAL],
-        NANOSECONDS,
-        Volatility::Immutable,
-        Arc::new(measure),
-    )
-});
+static LENGTH: LazyLock<ScalarUDF> =
+    LazyLock::new(|| scalar("interval_length", vec![INTERVAL], NANOSECONDS, measure));
 const NANOSECONDS: DataType = DataType::Decimal128(38, 0);
 
 /// Returns the nanoseconds of an interval or a duration. A month has 30 days, as in PostgreSQL.
@@ -163,15 +140,8 @@ fn measure(operands: &[ColumnarValue]) -> Result<ColumnarValue> {
     )))
 }
 
-static WITH_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {
-    create_udf(
-        "interval_with_days",
-        vec![INTERVAL],
-        INTERVAL,
-        Volatility::Immutable,
-        Arc::new(carry_days),
-    )
-});
+static WITH_DAYS: LazyLock<ScalarUDF> =
+    LazyLock::new(|| scalar("interval_with_days", vec![INTERVAL], INTERVAL, carry_days));
 
 /// Makes a day of each 24 hours of a duration.
 pub(crate) fn with_days(duration: Expr) -> Expr {
@@ -180,15 +150,8 @@ pub(crate) fn with_days(duration: Expr) -> Expr {
 
 pub(crate) const GUESSED_DAYS: &str = "interval_guessed_days";
 
-static WITH_GUESSED_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {
-    create_udf(
-        GUESSED_DAYS,
-        vec![INTERVAL],
-        INTERVAL,
-        Volatility::Immutable,
-        Arc::new(carry_days),
-    )
-});
+static WITH_GUESSED_DAYS: LazyLock<ScalarUDF> =
+    LazyLock::new(|| scalar(GUESSED_DAYS, vec![INTERVAL], INTERVAL, carry_days));
 
 /// Does the same for an interval that DuckDB may split in another way. The call gets a remark.
 pub(crate) fn with_guessed_days(interval: Expr) -> Expr {

@@ -97,23 +97,30 @@ fn all_names(name: &str, aliases: &[String]) -> Vec<String> {
 
 /// Returns the functions that we add to a session.
 pub(crate) fn own() -> impl Iterator<Item = Arc<ScalarUDF>> {
-    let markers = MARKERS.map(|name| {
-        let never_runs = Arc::new(|_: &[_]| internal_err!("a marker was left in the plan"));
-        create_udf(
-            name,
-            Vec::new(),
-            DataType::Null,
-            Volatility::Immutable,
-            never_runs,
-        )
-    });
     json::functions()
         .into_iter()
         .chain(regexp::functions())
         .chain([regexp::split_function()])
         .chain(strptime::functions())
-        .chain(markers)
+        .chain(MARKERS.map(placeholder))
         .map(Arc::new)
+}
+
+/// Returns a function whose result depends only on its operands.
+pub(crate) fn scalar(
+    name: &str,
+    operands: Vec<DataType>,
+    result: DataType,
+    compute: impl Fn(&[ColumnarValue]) -> Result<ColumnarValue> + Send + Sync + 'static,
+) -> ScalarUDF {
+    let compute = Arc::new(compute);
+    create_udf(name, operands, result, Volatility::Immutable, compute)
+}
+
+/// Returns a function whose calls one of our planners replaces.
+pub(crate) fn placeholder(name: &str) -> ScalarUDF {
+    let never_runs = |_: &[_]| internal_err!("a marker was left in the plan");
+    scalar(name, Vec::new(), DataType::Null, never_runs)
 }
 
 /// Returns an argument as texts, with one for each row.

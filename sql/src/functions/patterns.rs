@@ -1,13 +1,13 @@
 //! Patterns of dates. DataFusion has those of the crate chrono, and copies all else to its result.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use chrono::format::{Item, StrftimeItems};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, Result};
-use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, Volatility, cast, create_udf};
+use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, cast};
 
-use super::{LastParsed, texts_of};
+use super::{LastParsed, scalar, texts_of};
 
 /// DataFusion's patterns for durations.
 pub(crate) const OF_DURATIONS: [&str; 2] = ["ISO8601", "pretty"];
@@ -22,13 +22,8 @@ const FOREIGN: &[(&str, &str)] = &[
 ];
 
 static CHECKED: LazyLock<ScalarUDF> = LazyLock::new(|| {
-    create_udf(
-        "checked_pattern",
-        vec![DataType::Utf8],
-        DataType::Utf8,
-        Volatility::Immutable,
-        Arc::new(check_all),
-    )
+    let operands = vec![DataType::Utf8];
+    scalar("checked_pattern", operands, DataType::Utf8, check_all)
 });
 
 /// Returns a computed pattern of `to_char` that fails the query if [`check`] refuses a value of it.

@@ -7,11 +7,11 @@ use datafusion::arrow::array::{ArrayRef, AsArray, ListBuilder, StringBuilder};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{Result, ScalarValue, exec_datafusion_err, plan_err};
 use datafusion::logical_expr::{
-    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, create_udf,
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use regex::Regex;
 
-use super::{LastParsed, all_texts, texts_of};
+use super::{LastParsed, all_texts, scalar, texts_of};
 
 pub(super) fn functions() -> [ScalarUDF; 2] {
     [false, true].map(|finds_all| {
@@ -103,12 +103,12 @@ impl ScalarUDFImpl for RegexpExtract {
 }
 
 pub(super) fn split_function() -> ScalarUDF {
-    create_udf(
+    let operands = vec![DataType::LargeUtf8; 2];
+    scalar(
         "regexp_split_to_array",
-        vec![DataType::LargeUtf8; 2],
+        operands,
         DataType::new_list(DataType::Utf8, true),
-        Volatility::Immutable,
-        Arc::new(split_all),
+        split_all,
     )
 }
 

@@ -8,10 +8,10 @@ use datafusion::arrow::array::StringBuilder;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::{ColumnarValue, Expr, ExprSchemable, Volatility, cast, create_udf};
+use datafusion::logical_expr::{ColumnarValue, Expr, ExprSchemable, cast};
 use regex::{Captures, Regex};
 
-use super::{LastParsed, all_texts};
+use super::{LastParsed, all_texts, scalar};
 use crate::trees::Rewritten;
 
 /// What may mean something else than itself. A capture has the name or number of a group.
@@ -27,13 +27,8 @@ pub(crate) fn keep_dollars(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr>
         && let Ok(data_type) = replacement.get_type(schema)
         && data_type.is_string()
     {
-        let function = create_udf(
-            "replacement",
-            vec![DataType::Utf8; 2],
-            DataType::Utf8,
-            Volatility::Immutable,
-            Arc::new(translate_all),
-        );
+        let operands = vec![DataType::Utf8; 2];
+        let function = scalar("replacement", operands, DataType::Utf8, translate_all);
         let texts = [&*pattern, &*replacement].map(|text| cast(text.clone(), DataType::Utf8));
         *replacement = cast(function.call(texts.into()), data_type);
         return Ok(Transformed::yes(expr));

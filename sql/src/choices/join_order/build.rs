@@ -10,7 +10,7 @@ use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Projection};
 use super::graph::{JoinGraph, Key, TableSet};
 use super::search::Order;
 use crate::choices::expressions::without_overflow;
-use crate::trees::join_on;
+use crate::trees::{join_on, project};
 
 /// Returns a plan with the columns of `schema`, which are those of the written joins.
 pub(super) fn join_in_order(
@@ -150,10 +150,7 @@ impl Chain<'_> {
             .filter(|column| used.contains(column))
             .map(Expr::Column)
             .collect();
-        self.plan = Arc::new(LogicalPlan::Projection(Projection::try_new(
-            kept,
-            self.plan.clone(),
-        )?));
+        self.plan = project(kept, self.plan.clone())?;
         Ok(())
     }
 }

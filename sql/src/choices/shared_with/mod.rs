@@ -34,7 +34,7 @@ pub(crate) use self::narrow::narrow_tables;
 pub(crate) use self::subqueries::subqueries_in_turn;
 use super::expressions::has_failing_column;
 use super::{Chooser, Rule};
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, project};
 
 /// A table that reads fewer rows is computed again in less time than a further stage takes.
 const READ_ROWS_MIN: u64 = 100_000;
@@ -120,7 +120,7 @@ fn share(plan: LogicalPlan, copies: &Copies) -> Result<LogicalPlan> {
         .filter(|(_, field)| field.name() != Aggregate::INTERNAL_GROUPING_ID)
         .map(Expr::from)
         .collect();
-    let body = Arc::new(LogicalPlan::Projection(Projection::try_new(columns, body)?));
+    let body = project(columns, body)?;
     let id = MaterializedCteId::next();
     let scan = MaterializedCteScan::new(id, &copies.name, body.schema().clone());
     let mut scan = LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan));

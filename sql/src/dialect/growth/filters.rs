@@ -19,7 +19,7 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::utils::{conjunction, merge_schema, split_conjunction_owned};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, Filter, LogicalPlan, Projection, Volatility, create_udf,
+    ColumnarValue, Expr, ExprSchemable, Filter, LogicalPlan, Projection,
 };
 use datafusion::optimizer::OptimizerRule;
 use datafusion::optimizer::push_down_filter::PushDownFilter;
@@ -28,6 +28,7 @@ use datafusion::physical_expr::create_physical_expr;
 use super::fences::{fence, is_fenced, without_fences};
 use super::parts::{digest, input_column, input_schema};
 use crate::choices::expressions::{may_fail, may_overflow};
+use crate::functions::scalar;
 use crate::trees::{RewritePlan, RewriteTree};
 
 const CALL_PREFIX: &str = "condition_";
@@ -182,12 +183,6 @@ pub(in crate::dialect) fn one_call(
         planned.evaluate(&RecordBatch::try_from_iter_with_nullable(nullable)?)
     };
     let name = format!("{CALL_PREFIX}{:016x}", digest(&body.data, "")?);
-    let function = create_udf(
-        &name,
-        types,
-        DataType::Boolean,
-        Volatility::Immutable,
-        Arc::new(evaluate),
-    );
+    let function = scalar(&name, types, DataType::Boolean, evaluate);
     Ok(function.call(arguments))
 }

@@ -11,24 +11,19 @@ use datafusion::arrow::datatypes::{DataType, Date32Type};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF, Volatility, create_udf,
-    lit,
+    ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF, lit,
 };
 
 use crate::functions::intervals::NANOSECONDS_PER_DAY;
+use crate::functions::scalar;
 use crate::trees::{RewritePlan, RewriteTree};
 
 /// The sum of two such numbers of days is within Arrow's calendar.
 const SAFE_DAYS_MAX: u32 = 40_000_000;
 
 static PLUS_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {
-    create_udf(
-        "plus_days",
-        vec![DataType::Date32, DataType::Int32],
-        DataType::Date32,
-        Volatility::Immutable,
-        Arc::new(plus_days),
-    )
+    let operands = vec![DataType::Date32, DataType::Int32];
+    scalar("plus_days", operands, DataType::Date32, plus_days)
 });
 
 pub(crate) fn replace_in_joins(plan: LogicalPlan) -> Result<LogicalPlan> {

@@ -8,9 +8,10 @@ use datafusion::arrow::array::{AsArray, BooleanArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue, internal_err};
-use datafusion::logical_expr::{ColumnarValue, Expr, Like, LogicalPlan, Volatility, create_udf};
+use datafusion::logical_expr::{ColumnarValue, Expr, Like, LogicalPlan};
 use memchr::memmem::Finder;
 
+use crate::functions::scalar;
 use crate::trees::{RewritePlan, RewriteTree};
 
 /// The name of the function that takes the operator's place. It never fails.
@@ -30,13 +31,8 @@ pub(crate) fn replace_in_filters(plan: LogicalPlan) -> Result<LogicalPlan> {
 fn as_call(expr: Expr) -> Transformed<Expr> {
     match expr {
         Expr::Like(like) if has_only_pieces(&like) => {
-            let function = create_udf(
-                LIKE_PIECES,
-                vec![DataType::Utf8View; 2],
-                DataType::Boolean,
-                Volatility::Immutable,
-                Arc::new(like_pieces),
-            );
+            let operands = vec![DataType::Utf8View; 2];
+            let function = scalar(LIKE_PIECES, operands, DataType::Boolean, like_pieces);
             let call = function.call(vec![*like.expr, *like.pattern]);
             Transformed::yes(if like.negated { !call } else { call })
         }

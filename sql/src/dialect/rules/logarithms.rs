@@ -7,10 +7,9 @@ use datafusion::arrow::compute::binary;
 use datafusion::arrow::datatypes::{DataType, Float64Type};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, Volatility, cast, create_udf, lit,
-};
+use datafusion::logical_expr::{ColumnarValue, Expr, ExprSchemable, cast, lit};
 
+use crate::functions::scalar;
 use crate::trees::Rewritten;
 
 pub(crate) fn make_whole(expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
@@ -21,13 +20,8 @@ pub(crate) fn make_whole(expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
     if arguments.len() == 1 {
         arguments.insert(0, lit(10.0));
     }
-    let function = create_udf(
-        "logarithm",
-        vec![DataType::Float64; 2],
-        DataType::Float64,
-        Volatility::Immutable,
-        Arc::new(logarithms),
-    );
+    let operands = vec![DataType::Float64; 2];
+    let function = scalar("logarithm", operands, DataType::Float64, logarithms);
     let floats = arguments
         .into_iter()
         .map(|number| cast(number, DataType::Float64));

@@ -25,9 +25,10 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, FetchType, Limit, LogicalPlan, LogicalPlanBuilder,
-    Operator, SkipType, SortExpr, Subquery, Volatility, create_udf, ident, lit,
+    Operator, SkipType, SortExpr, Subquery, ident, lit,
 };
 
+use crate::functions::scalar;
 use crate::inspect::columns;
 use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
@@ -128,13 +129,8 @@ fn look_up(subquery: &Subquery, names: &AliasGenerator) -> Result<Expr> {
     }
 
     let data_type = plan.schema().field(0).data_type().clone();
-    let function = create_udf(
-        "only_value",
-        vec![DataType::new_list(data_type.clone(), true)],
-        data_type,
-        Volatility::Immutable,
-        Arc::new(only_value),
-    );
+    let operands = vec![DataType::new_list(data_type.clone(), true)];
+    let function = scalar("only_value", operands, data_type, only_value);
     let first_two = array_slice(ident(FOUND), lit(1_i64), lit(2_i64), None);
     let (rows, value, _) = without_sort(&plan);
     let found = aggregate(rows, array_agg(value), first_two)?;

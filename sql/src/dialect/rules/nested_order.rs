@@ -27,7 +27,7 @@ use datafusion::logical_expr::{
 
 use crate::inspect::BY_POSITION;
 use crate::inspect::columns;
-use crate::trees::{RewritePlan, RewriteTree, Rewritten};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten, project};
 
 /// Rewrites the orders of calls, before their frames get types.
 pub(crate) fn in_calls(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
@@ -101,10 +101,7 @@ fn set_comparison(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
         for key in keys.iter_mut().chain([&mut *set.expr]) {
             Conversion::ToKey.apply(key);
         }
-        *rows = Arc::new(LogicalPlan::Projection(Projection::try_new(
-            keys,
-            rows.clone(),
-        )?));
+        *rows = project(keys, rows.clone())?;
         return Ok(Transformed::yes(expr));
     }
     Ok(Transformed::no(expr))

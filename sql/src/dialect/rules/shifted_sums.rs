@@ -16,10 +16,11 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result, ScalarValue, internal_err};
 use datafusion::functions_aggregate::expr_fn::{count, max, min, sum};
 use datafusion::logical_expr::{
-    Aggregate, ColumnarValue, Expr, LogicalPlan, Projection, Volatility, cast, create_udf, lit,
+    Aggregate, ColumnarValue, Expr, LogicalPlan, Projection, cast, lit,
 };
 
 use super::integers::WIDE;
+use crate::functions::scalar;
 use crate::inspect::columns;
 use crate::trees::RewritePlan;
 
@@ -106,13 +107,8 @@ fn with_shared_sums(aggregate: &Aggregate, shared: &[&Column]) -> Result<Logical
         summaries.push(summary);
     }
 
-    let function = create_udf(
-        "shifted_sum",
-        [vec![TOTAL], vec![DataType::Int64; 4]].concat(),
-        TOTAL,
-        Volatility::Immutable,
-        Arc::new(shifted_sum),
-    );
+    let operands = [vec![TOTAL], vec![DataType::Int64; 4]].concat();
+    let function = scalar("shifted_sum", operands, TOTAL, shifted_sum);
     let mut results = columns(&LogicalPlan::Aggregate(aggregate.clone()));
     let first_call = results.len() - aggregate.aggr_expr.len();
     for (result, call) in results[first_call..].iter_mut().zip(&aggregate.aggr_expr) {

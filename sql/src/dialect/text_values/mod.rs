@@ -21,17 +21,18 @@ mod remarks;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, FieldRef};
+use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, Result, internal_err};
+use datafusion::common::{DFSchema, Result};
 use datafusion::execution::{FunctionRegistry, SessionState};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawScalarExpr};
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Volatility, create_udf};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use datafusion::sql::parser::Statement;
 use parking_lot::Mutex;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use self::markers::{MARKER, VALUE_MARKER, mark};
+use crate::functions::placeholder;
 use crate::source::{Conversion, PlannedTable, TextTag, has_no_values};
 use crate::trees::RewriteTree;
 
@@ -82,15 +83,7 @@ impl TextValues {
         mark(tree);
 
         for name in [MARKER, VALUE_MARKER] {
-            let never_runs = Arc::new(|_: &[_]| internal_err!("a marker was left in the plan"));
-            let marker = create_udf(
-                name,
-                Vec::new(),
-                DataType::Null,
-                Volatility::Immutable,
-                never_runs,
-            );
-            state.register_udf(Arc::new(marker))?;
+            state.register_udf(Arc::new(placeholder(name)))?;
         }
         state.register_expr_planner(Arc::new(self.clone()))?;
 

@@ -13,7 +13,7 @@ use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection, SortExpr
 use super::expressions::Usage;
 use super::{Scope, TextUses};
 use crate::source::TextTag;
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, project};
 
 pub(super) fn rewrite(plan: LogicalPlan, uses: &mut TextUses) -> Result<LogicalPlan> {
     let plan = plan.rewrite_up_with_subqueries(|plan| keys(plan, uses).map(Transformed::yes))?;
@@ -85,9 +85,7 @@ pub(super) fn with_values(plan: Arc<LogicalPlan>, uses: &mut TextUses) -> Result
             column.alias_qualified(table.cloned(), field.name())
         })
         .collect();
-    Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(
-        columns, plan,
-    )?)))
+    project(columns, plan)
 }
 
 /// A union makes texts of the numbers beside texts. If these are then read with a decimal comma,
