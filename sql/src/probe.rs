@@ -5,6 +5,8 @@
 use datafusion::common::Result;
 use datafusion::prelude::SessionContext;
 
+use crate::trees::Rewritten;
+
 /// What a thread hands to the thread of its attempt.
 pub(crate) struct Inherited;
 
@@ -27,12 +29,16 @@ pub(crate) fn threshold<T>(usual: T, _lowered: T) -> T {
 }
 
 /// Runs a pass that a query needs.
-pub(crate) fn pass<P>(_name: &str, plan: P, rewrite: impl FnOnce(P) -> Result<P>) -> Result<P> {
-    rewrite(plan)
+pub(crate) fn pass<P>(_name: &str, plan: P, rewrite: impl FnOnce(P) -> Rewritten<P>) -> Result<P> {
+    Ok(rewrite(plan)?.data)
 }
 
 /// Runs a pass that only saves time.
-pub(crate) fn for_speed<P>(name: &str, plan: P, rewrite: impl FnOnce(P) -> Result<P>) -> Result<P> {
+pub(crate) fn for_speed<P>(
+    name: &str,
+    plan: P,
+    rewrite: impl FnOnce(P) -> Rewritten<P>,
+) -> Result<P> {
     pass(name, plan, rewrite)
 }
 

@@ -27,7 +27,7 @@ use datafusion::physical_plan::aggregates::order::GroupClustering;
 
 use super::{Chooser, Rule, label};
 use crate::probe::threshold;
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten};
 
 /// With fewer groups, DataFusion's hash sets are as fast.
 const GROUPS_MIN: u64 = 100;
@@ -37,11 +37,11 @@ const SORTED_PAIRS_MIN: usize = 1 << 16;
 const COUNT_MAX: usize = i32::MAX as usize;
 
 /// Rewrites an optimized plan.
-pub(crate) fn count_pairs(plan: LogicalPlan, chooser: &Chooser) -> Result<LogicalPlan> {
+pub(crate) fn count_pairs(plan: LogicalPlan, chooser: &Chooser) -> Rewritten<LogicalPlan> {
     if !chooser.is_on(Rule::DistinctPairs) {
-        return Ok(plan);
+        return Ok(Transformed::no(plan));
     }
-    let rewritten = plan.rewrite_up_with_subqueries(|plan| {
+    plan.rewrite_up_with_subqueries(|plan| {
         let LogicalPlan::Aggregate(aggregate) = &plan else {
             return Ok(Transformed::no(plan));
         };
@@ -63,8 +63,7 @@ pub(crate) fn count_pairs(plan: LogicalPlan, chooser: &Chooser) -> Result<Logica
         let what = format!("the groups of {} share one list", label(&aggregate.input));
         chooser.note(Rule::DistinctPairs, &what, groups);
         Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)))
-    });
-    Ok(rewritten?.data)
+    })
 }
 
 /// Replaces the function, and returns true, if the call counts the distinct values of a plain type.

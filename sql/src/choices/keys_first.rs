@@ -29,7 +29,7 @@ use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use super::{Chooser, Rule, label};
 use crate::inspect::{columns, has_expression};
 use crate::source::Table;
-use crate::trees::{RewriteTree, join_on};
+use crate::trees::{RewriteTree, Rewritten, join_on};
 
 /// A key must have this many times more values than the limit has rows.
 const REDUCTION_MIN: u64 = 100;
@@ -43,17 +43,17 @@ pub(crate) fn narrow_limited_joins(
     plan: LogicalPlan,
     chooser: &Chooser,
     state: &SessionState,
-) -> Result<LogicalPlan> {
+) -> Rewritten<LogicalPlan> {
     // Only hash joins in stages pass their keys to scans.
     let options = state.config().options();
     let has_key_filters =
         options.optimizer.prefer_hash_join && state.config().target_partitions() > 1;
     if !chooser.accepts(Rule::KeysFirst, has_key_filters) {
-        return Ok(plan);
+        return Ok(Transformed::no(plan));
     }
 
     let rewriter = Rewriter { chooser, state };
-    let narrowed = plan.rewrite_up(|mut plan| {
+    plan.rewrite_up(|mut plan| {
         let filtered = match taken_rows(&plan) {
             Some((rows, input)) => rewriter.filtered_input(&plan, input, rows)?,
             None => None,
@@ -65,8 +65,7 @@ pub(crate) fn narrow_limited_joins(
             _ => {}
         }
         Ok(Transformed::new_transformed(plan, has_changed))
-    })?;
-    Ok(narrowed.data)
+    })
 }
 
 /// Returns how many rows a limit needs, with those that it skips, and its input.

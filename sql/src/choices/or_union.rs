@@ -24,7 +24,7 @@ use datafusion::logical_expr::{
 
 use super::expressions::{may_fail, short_circuited};
 use super::{Chooser, Rule, label};
-use crate::trees::{RewritePlan, join_on, project};
+use crate::trees::{RewritePlan, Rewritten, join_on, project};
 
 /// Each branch reads both sides again, and may add two stages.
 const BRANCHES_MAX: usize = 8;
@@ -34,12 +34,12 @@ const PAIRS_PER_ROW: u64 = 16;
 const PAIRS_MIN: u64 = 1_000_000;
 
 /// Rewrites an optimized plan.
-pub(crate) fn split_joins(plan: LogicalPlan, chooser: &Chooser) -> Result<LogicalPlan> {
+pub(crate) fn split_joins(plan: LogicalPlan, chooser: &Chooser) -> Rewritten<LogicalPlan> {
     if !chooser.is_on(Rule::OrUnion) {
-        return Ok(plan);
+        return Ok(Transformed::no(plan));
     }
     let repeated = recursive_conditions(&plan)?;
-    let rewritten = plan.rewrite_up_with_subqueries(|plan| {
+    plan.rewrite_up_with_subqueries(|plan| {
         let LogicalPlan::Join(join) = &plan else {
             return Ok(Transformed::no(plan));
         };
@@ -66,8 +66,7 @@ pub(crate) fn split_joins(plan: LogicalPlan, chooser: &Chooser) -> Result<Logica
         );
         chooser.note(Rule::OrUnion, &what, chooser.estimate(&plan).rows());
         split(join, branches).map(Transformed::yes)
-    });
-    Ok(rewritten?.data)
+    })
 }
 
 /// Gives the joins on `or` that were not split the same guards as the branches of those that were.
@@ -77,8 +76,8 @@ pub(crate) fn split_joins(plan: LogicalPlan, chooser: &Chooser) -> Result<Logica
 pub(crate) fn guard_unsplit_joins(
     plan: LogicalPlan,
     hide: &dyn Fn(Expr, &DFSchema) -> Result<Expr>,
-) -> Result<LogicalPlan> {
-    let guarded = plan.rewrite_up_with_subqueries(|mut plan| {
+) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|mut plan| {
         if let LogicalPlan::Join(join) = &mut plan
             && let Some(filter) = join.filter.as_ref().filter(|filter| !filter.is_volatile())
             && let Ok(schema) = join.left.schema().join(join.right.schema())
@@ -97,8 +96,7 @@ pub(crate) fn guard_unsplit_joins(
             }
         }
         Ok(Transformed::no(plan))
-    });
-    Ok(guarded?.data)
+    })
 }
 
 /// Other parts that may fail, like calls, seldom do, and cost too much to compute for each pair.

@@ -28,7 +28,7 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Physical
 
 use super::{Chooser, Rule};
 use crate::inspect::estimated_rows;
-use crate::trees::{Plan, RewriteTree};
+use crate::trees::{Plan, RewriteTree, Rewritten};
 
 /// Fewer rows are not worth another operator.
 const ROWS_MIN: u64 = 1_000;
@@ -52,8 +52,8 @@ const MERGEABLE: [&str; 15] = [
 ];
 
 /// Rewrites a physical plan that is optimized.
-pub(crate) fn group_once(plan: Plan, chooser: &Chooser) -> Result<Plan> {
-    let rewritten = plan.rewrite_up(|plan| {
+pub(crate) fn group_once(plan: Plan, chooser: &Chooser) -> Rewritten<Plan> {
+    plan.rewrite_up(|plan| {
         let Some(sets) = plan.downcast_ref::<AggregateExec>() else {
             return Ok(Transformed::no(plan));
         };
@@ -72,8 +72,7 @@ pub(crate) fn group_once(plan: Plan, chooser: &Chooser) -> Result<Plan> {
             chooser.note(Rule::RollupOnce, &what, rows);
         }
         in_two_steps(sets).map(Transformed::yes)
-    });
-    Ok(rewritten?.data)
+    })
 }
 
 fn can_merge(aggregate: &AggregateExec) -> bool {

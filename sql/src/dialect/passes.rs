@@ -19,6 +19,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchemaRef, Result};
 use datafusion::execution::{FunctionRegistry, SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
@@ -224,7 +225,9 @@ pub(crate) fn prepare(plan: LogicalPlan) -> Result<LogicalPlan> {
     let plan = pass("result_names", plan, result_names::make_unique)?;
 
     // Decides what types become when they meet. `coercion.slt`, `type_pairs.rs`
-    pass("coercion", plan, coercion::coerce)
+    pass("coercion", plan, |plan| {
+        coercion::coerce(plan).map(Transformed::yes)
+    })
 }
 
 /// Adds our passes to DataFusion's analyzer.
@@ -342,6 +345,7 @@ pub(crate) async fn physical_plan(
     let prepared = forget_keys(prepare(plan.clone())?)?.data;
     let shared = pass("share_tables", prepared, |plan| {
         shared_with::share_tables(plan, &chooser, &|part| optimize(part, state))
+            .map(Transformed::yes)
     })?;
 
     // Drops the columns and rows of such a table that no reader wants. `shared_with.slt`
@@ -450,7 +454,9 @@ fn choose(plan: LogicalPlan, chooser: &Chooser, state: &SessionState) -> Result<
     // follows `order_joins`, because a semi join cannot move. `inferences.slt`
     let semi_joins = Optimizer::with_rules(vec![Arc::new(EliminateJoin)]);
     let chosen = for_speed("eliminate_join", chosen, |plan| {
-        semi_joins.optimize(forget_keys(plan)?.data, state, |_, _| {})
+        semi_joins
+            .optimize(forget_keys(plan)?.data, state, |_, _| {})
+            .map(Transformed::yes)
     })?;
 
     // Makes hash joins of a join on an `or` of equalities. `joins.slt`

@@ -32,7 +32,7 @@ impl UsedColumns {
 
     fn add(&mut self, plan: &LogicalPlan) -> Result<TreeNodeRecursion> {
         let fenced = fences::add(plan.clone())?;
-        let pruned = OptimizeProjections::new().rewrite(fenced, &OptimizerContext::new())?;
+        let pruned = OptimizeProjections::new().rewrite(fenced.data, &OptimizerContext::new())?;
         pruned.data.apply(|operator| {
             if let LogicalPlan::TableScan(scan) = operator
                 && let Some(table) = input_name(scan)

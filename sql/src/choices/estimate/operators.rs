@@ -6,9 +6,7 @@ use std::sync::{Arc, OnceLock};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{JoinType, Result};
 use datafusion::datasource::source_as_provider;
-use datafusion::functions_table::generate_series::{
-    GenerateSeriesTable, GenericSeriesState, TimestampValue,
-};
+use datafusion::functions_table::generate_series::{GenerateSeriesTable, GenericSeriesState};
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{
     Aggregate, Expr, FetchType, Join, LogicalPlan, MaterializedCtePlan, TableScan, Union,
@@ -27,7 +25,6 @@ const UNKNOWN_ROWS: f64 = 10_000.0;
 const LIST_ITEMS: f64 = 4.0;
 /// At least this share of rows is taken to pass an anti join.
 const UNMATCHED_SHARE_MIN: f64 = 0.2;
-const DAY_NS: f64 = 86_400e9;
 
 /// The materialized tables of a query by their ids, which is all that their scans have.
 #[derive(Debug, Default)]
@@ -213,23 +210,14 @@ fn grouped(aggregate: &Aggregate, input: &Estimate) -> Option<Estimate> {
     ))
 }
 
-/// Returns the profile of `range()` or `generate_series()`.
+/// Returns the profile of `range()` or `generate_series()` over integers.
 fn series_profile(table: &GenerateSeriesTable) -> Option<Profile> {
     let generator = table.as_generator(1).ok()?;
     let generator = generator.read();
-    let state = generator.as_any();
-    let (start, end, step) = if let Some(series) = state.downcast_ref::<GenericSeriesState<i64>>() {
-        (*series.start(), *series.end(), *series.step() as f64)
-    } else {
-        let series = state.downcast_ref::<GenericSeriesState<TimestampValue>>()?;
-        let step = series.step();
-        let days = f64::from(step.months) * 30.0 + f64::from(step.days);
-        (
-            series.start().value(),
-            series.end().value(),
-            days * DAY_NS + step.nanoseconds as f64,
-        )
-    };
+    let series = generator
+        .as_any()
+        .downcast_ref::<GenericSeriesState<i64>>()?;
+    let (start, end, step) = (*series.start(), *series.end(), *series.step() as f64);
     Some(Profile {
         distinct: ((end as f64 - start as f64) / step).max(1.0),
         range: Some((start.min(end) as f64, start.max(end) as f64)),

@@ -15,7 +15,6 @@ mod build;
 mod graph;
 mod search;
 
-use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::LogicalPlan;
 use vivat_shared::shown::thousands;
@@ -23,7 +22,7 @@ use vivat_shared::shown::thousands;
 use self::graph::JoinGraph;
 use self::search::{CostModel, Order};
 use super::{Chooser, Rule, label};
-use crate::trees::RewriteTree;
+use crate::trees::{RewriteTree, Rewritten};
 
 /// The written order stays unless another saves this part of its cost. Estimates are rough.
 const GAIN_DIVISOR: u64 = 5;
@@ -31,14 +30,14 @@ const GAIN_DIVISOR: u64 = 5;
 const SAVED_ROWS_MIN: u64 = 50_000;
 
 /// Rewrites an optimized plan.
-pub(crate) fn order_joins(plan: LogicalPlan, chooser: &Chooser) -> Result<LogicalPlan> {
+pub(crate) fn order_joins(plan: LogicalPlan, chooser: &Chooser) -> Rewritten<LogicalPlan> {
     if !chooser.is_on(Rule::JoinOrder) {
-        return Ok(plan);
+        return Ok(Transformed::no(plan));
     }
-    Ok(rewrite(plan, chooser)?.data)
+    rewrite(plan, chooser)
 }
 
-fn rewrite(plan: LogicalPlan, chooser: &Chooser) -> Result<Transformed<LogicalPlan>> {
+fn rewrite(plan: LogicalPlan, chooser: &Chooser) -> Rewritten<LogicalPlan> {
     if matches!(plan, LogicalPlan::RecursiveQuery(_)) {
         return Ok(Transformed::no(plan));
     }
@@ -62,7 +61,7 @@ fn rewrite(plan: LogicalPlan, chooser: &Chooser) -> Result<Transformed<LogicalPl
 }
 
 /// Keeps the joins of one graph as they are written, and goes on below them.
-fn rewrite_tables(plan: LogicalPlan, chooser: &Chooser) -> Result<Transformed<LogicalPlan>> {
+fn rewrite_tables(plan: LogicalPlan, chooser: &Chooser) -> Rewritten<LogicalPlan> {
     if !graph::leads_to_join(&plan) {
         return rewrite(plan, chooser);
     }
@@ -70,7 +69,7 @@ fn rewrite_tables(plan: LogicalPlan, chooser: &Chooser) -> Result<Transformed<Lo
         .transform_data(|plan| plan.rewrite_children(|input| rewrite_tables(input, chooser)))
 }
 
-fn rewrite_subqueries(plan: LogicalPlan, chooser: &Chooser) -> Result<Transformed<LogicalPlan>> {
+fn rewrite_subqueries(plan: LogicalPlan, chooser: &Chooser) -> Rewritten<LogicalPlan> {
     plan.map_subqueries(|subquery| rewrite(subquery, chooser))
 }
 

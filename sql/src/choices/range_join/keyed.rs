@@ -30,9 +30,6 @@ use crate::trees::RewriteTree;
 
 /// A search costs as much as testing this many pairs.
 const ROWS_PER_KEY_MIN: usize = 32;
-/// The same if the index fits the processor's cache, and the test must compute its operands.
-const ROWS_PER_KEY_MIN_IF_COMPUTED: usize = 6;
-const CACHED_ROWS_MAX: usize = 16_384;
 
 /// Returns the operator of a task, or one that may use an index if it is a hash join with a range.
 pub(crate) fn with_optional_index(operator: Plan, chooser: &Chooser) -> Result<Plan> {
@@ -107,19 +104,8 @@ fn condition_with_keys(join: &HashJoinExec) -> Option<Condition> {
 }
 
 /// Returns true if the keys of the left side repeat so often that the index is faster.
-pub(super) fn has_few_keys(
-    join: &HashJoinExec,
-    condition: &Condition,
-    left: &[RecordBatch],
-) -> Result<bool> {
+pub(super) fn has_few_keys(join: &HashJoinExec, left: &[RecordBatch]) -> Result<bool> {
     let mut rows: usize = left.iter().map(RecordBatch::num_rows).sum();
-    let is_computed = condition.bounds.iter().flatten().any(Operand::is_computed);
-    let rows_per_key = if is_computed && rows <= CACHED_ROWS_MAX {
-        ROWS_PER_KEY_MIN_IF_COMPUTED
-    } else {
-        threshold(ROWS_PER_KEY_MIN, 1)
-    };
-
     let columns: Vec<ExprRef> = join.on().iter().map(|(left, _)| left.clone()).collect();
     let mut distinct = HashSet::new();
     for batch in left {
@@ -130,7 +116,7 @@ pub(super) fn has_few_keys(
                 distinct.insert(key);
             }
         }
-        if distinct.len() * rows_per_key > rows {
+        if distinct.len() * threshold(ROWS_PER_KEY_MIN, 1) > rows {
             return Ok(false);
         }
     }

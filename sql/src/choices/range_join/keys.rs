@@ -10,7 +10,6 @@ use datafusion::common::Result;
 use datafusion::common::cast::as_boolean_array;
 use datafusion::common::float_semantics::normalize_floats;
 use datafusion::common::hash_utils::{RandomState, create_hashes};
-use datafusion::physical_expr::expressions::Column;
 
 use super::ExprRef;
 use super::bounds::DEPTH_MAX;
@@ -65,14 +64,6 @@ impl Operand {
 
     pub(super) fn is_exact(&self) -> bool {
         matches!(self.value, Value::Compared { is_exact: true, .. })
-    }
-
-    pub(super) fn is_computed(&self) -> bool {
-        match &self.value {
-            Value::Compared { expr, .. } => !expr.is::<Column>(),
-            Value::Sum(_) => true,
-            Value::Hashed { .. } => false,
-        }
     }
 
     pub(super) fn keys(&self, rows: &RecordBatch) -> Result<Vec<Key>> {

@@ -39,7 +39,7 @@ use self::bounds::Condition;
 pub(crate) use self::keyed::with_optional_index;
 use super::{Chooser, Rule};
 use crate::inspect::estimated_rows;
-use crate::trees::{Plan, RewriteTree, reset_with_inputs};
+use crate::trees::{Plan, RewriteTree, Rewritten, reset_with_inputs};
 
 type ExprRef = Arc<dyn PhysicalExpr>;
 
@@ -50,11 +50,11 @@ const RIGHT: usize = 1;
 const LOOPED_ROWS_MAX: usize = 8;
 
 /// Replaces each nested loop whose condition has an inequality between its sides.
-pub(crate) fn replace_nested_loops(plan: Plan, chooser: &Chooser) -> Result<Plan> {
+pub(crate) fn replace_nested_loops(plan: Plan, chooser: &Chooser) -> Rewritten<Plan> {
     if !chooser.is_on(Rule::RangeIndex) {
-        return Ok(plan);
+        return Ok(Transformed::no(plan));
     }
-    let replaced = plan.rewrite_up(|plan| {
+    plan.rewrite_up(|plan| {
         if let Some(join) = nested_loop(&plan)
             && let Some(condition) = join.filter().and_then(Condition::from_filter)
         {
@@ -65,8 +65,7 @@ pub(crate) fn replace_nested_loops(plan: Plan, chooser: &Chooser) -> Result<Plan
             return Ok(Transformed::yes(join));
         }
         Ok(Transformed::no(plan))
-    });
-    Ok(replaced?.data)
+    })
 }
 
 /// Returns the operator if it is a nested loop, or the nested loop that it has replaced.

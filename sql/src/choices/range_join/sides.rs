@@ -83,7 +83,7 @@ async fn gains_by_index(join: &RangeJoinExec, left: &mut Side) -> Result<bool> {
         left.read().await?;
     }
     Ok(match hashed {
-        Some(hashed) => left.has_ended() && has_few_keys(hashed, &join.condition, &left.taken)?,
+        Some(hashed) => left.has_ended() && has_few_keys(hashed, &left.taken)?,
         None => !left.has_ended(),
     })
 }

@@ -20,11 +20,11 @@ use datafusion::logical_expr::{
 
 use super::filters::only_column;
 use crate::choices::expressions::may_fail;
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten};
 
 /// Rewrites an optimized plan. Inner tables come first, because they may read the outer ones.
-pub(crate) fn narrow_tables(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
-    let narrowed = plan.rewrite_up_with_subqueries(|mut plan| {
+pub(crate) fn narrow_tables(plan: LogicalPlan, state: &SessionState) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|mut plan| {
         let has_changed = match &mut plan {
             // The tables that it reads may then have no reader either.
             LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table))
@@ -36,8 +36,7 @@ pub(crate) fn narrow_tables(plan: LogicalPlan, state: &SessionState) -> Result<L
             _ => false,
         };
         Ok(Transformed::new_transformed(plan, has_changed))
-    })?;
-    Ok(narrowed.data)
+    })
 }
 
 /// Returns true if it has changed the table.

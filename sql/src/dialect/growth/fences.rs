@@ -27,7 +27,7 @@ use crate::choices::expressions::has_failing_column;
 use crate::functions::markers::mark;
 use crate::lineage::{Origin, origin};
 use crate::probe::threshold;
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 pub(crate) const FENCE: &str = "fence";
 
@@ -35,17 +35,16 @@ pub(crate) const FENCE: &str = "fence";
 const UNFENCED_HEIGHT_MAX: usize = 80;
 const UNFENCED_NODES_MAX: usize = 10_000;
 
-pub(crate) fn add(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn add(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     if must_let_filters_pass(&plan)? {
-        return Ok(plan);
+        return Ok(Transformed::no(plan));
     }
-    let fenced = plan.rewrite_up_with_subqueries(|mut operator| {
+    plan.rewrite_up_with_subqueries(|mut operator| {
         if let LogicalPlan::Projection(projection) = &mut operator {
             fence_items(projection)?;
         }
         Ok(Transformed::yes(operator))
-    });
-    Ok(fenced?.data)
+    })
 }
 
 /// Returns true if a fence could keep a filter from guarding an earlier step, like `1 / n`, and if
@@ -157,7 +156,7 @@ impl OptimizerRule for Guarded {
         &self,
         mut plan: LogicalPlan,
         config: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
+    ) -> Rewritten<LogicalPlan> {
         if !is_above_fence(&plan)? {
             return self.0.rewrite(plan, config);
         }

@@ -29,7 +29,7 @@ use super::fences::{fence, is_fenced, without_fences};
 use super::parts::{digest, input_column, input_schema};
 use crate::choices::expressions::{may_fail, may_overflow};
 use crate::functions::scalar;
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 const CALL_PREFIX: &str = "condition_";
 
@@ -37,8 +37,8 @@ const CALL_PREFIX: &str = "condition_";
 pub(in crate::dialect) fn pass_fences(
     plan: LogicalPlan,
     state: &SessionState,
-) -> Result<LogicalPlan> {
-    let passed = plan.rewrite_up_with_subqueries(|plan| {
+) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|plan| {
         let filter = match plan {
             LogicalPlan::Filter(filter) if is_fenced(&filter.input)? => filter,
             other => return Ok(Transformed::no(other)),
@@ -55,8 +55,7 @@ pub(in crate::dialect) fn pass_fences(
             rows = filtered(condition, rows)?;
         }
         Ok(Transformed::yes(rows))
-    });
-    Ok(passed?.data)
+    })
 }
 
 fn filtered(condition: Expr, rows: LogicalPlan) -> Result<LogicalPlan> {

@@ -29,17 +29,17 @@ use parking_lot::Mutex;
 use super::parts::{Part, PartPlanner, digest, input_column};
 use super::{HEIGHT_MAX, is_higher, weight};
 use crate::inspect::pinned;
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 /// A formula holds so many levels of a long chain like `a + b + c`.
 const CHAIN_LEVELS_MAX: usize = 8;
 
 /// Removes all pins, and replaces the expressions that are too high. No name changes.
-pub(in crate::dialect) fn add(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
+pub(in crate::dialect) fn add(plan: LogicalPlan, state: &SessionState) -> Rewritten<LogicalPlan> {
     let planner = Arc::new(PartPlanner::new(state));
-    let bounded = plan.rewrite_up_with_subqueries(|operator| {
+    plan.rewrite_up_with_subqueries(|operator| {
         let names = NamePreserver::new(&operator);
-        let mut rewrite = |whole: Expr| -> Result<Transformed<Expr>> {
+        let mut rewrite = |whole: Expr| -> Rewritten<Expr> {
             if !is_higher(&whole, HEIGHT_MAX) && !whole.exists(|part| Ok(pinned(part).is_some()))? {
                 return Ok(Transformed::no(whole));
             }
@@ -60,8 +60,7 @@ pub(in crate::dialect) fn add(plan: LogicalPlan, state: &SessionState) -> Result
             }
             other => rewrite(other),
         })
-    });
-    Ok(bounded?.data)
+    })
 }
 
 fn bound(expr: Expr, planner: &Arc<PartPlanner>) -> Result<Expr> {

@@ -16,7 +16,7 @@ use datafusion::logical_expr::{
 
 use crate::functions::intervals::NANOSECONDS_PER_DAY;
 use crate::functions::scalar;
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 /// The sum of two such numbers of days is within Arrow's calendar.
 const SAFE_DAYS_MAX: u32 = 40_000_000;
@@ -26,8 +26,8 @@ static PLUS_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {
     scalar("plus_days", operands, DataType::Date32, plus_days)
 });
 
-pub(crate) fn replace_in_joins(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let replaced = plan.rewrite_up_with_subqueries(|mut plan| {
+pub(crate) fn replace_in_joins(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|mut plan| {
         if let LogicalPlan::Join(join) = &mut plan
             && let Some(condition) = join.filter.take()
         {
@@ -40,8 +40,7 @@ pub(crate) fn replace_in_joins(plan: LogicalPlan) -> Result<LogicalPlan> {
             return Ok(Transformed::new_transformed(plan, condition.transformed));
         }
         Ok(Transformed::no(plan))
-    });
-    Ok(replaced?.data)
+    })
 }
 
 /// Returns the call for an expression that shifts a date of this side by constant days.

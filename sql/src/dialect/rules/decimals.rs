@@ -16,11 +16,11 @@ use datafusion::logical_expr::{
 };
 
 use crate::functions::arithmetic::Arithmetic;
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 /// Rewrites an optimized plan. No name and no type changes.
-pub(crate) fn replace_operators(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let replaced = plan.rewrite_up_with_subqueries(|mut plan| {
+pub(crate) fn replace_operators(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|mut plan| {
         let (exprs, input) = match &mut plan {
             LogicalPlan::Projection(projection) => (&mut projection.expr, &projection.input),
             LogicalPlan::Aggregate(aggregate) => (&mut aggregate.aggr_expr, &aggregate.input),
@@ -37,8 +37,7 @@ pub(crate) fn replace_operators(plan: LogicalPlan) -> Result<LogicalPlan> {
             }
         }
         Ok(Transformed::new_transformed(plan, has_changed))
-    });
-    Ok(replaced?.data)
+    })
 }
 
 /// Returns true for a function that this rule has put in the place of an operator.

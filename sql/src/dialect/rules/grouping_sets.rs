@@ -5,15 +5,14 @@
 //! Aggregate: rollup (k * 2)   =>   Aggregate: rollup (k * 2 as "t.k * Int64(2)")
 //! ```
 
-use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 /// Rewrites a plan before the analyzer does.
-pub(crate) fn name_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let named = plan.rewrite_up_with_subqueries(|plan| {
+pub(crate) fn name_keys(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|plan| {
         let LogicalPlan::Aggregate(aggregate) = &plan else {
             return Ok(Transformed::no(plan));
         };
@@ -28,11 +27,10 @@ pub(crate) fn name_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
             }
             _ => Ok(Transformed::no(expr)),
         })
-    })?;
-    Ok(named.data)
+    })
 }
 
-fn with_name(key: Expr) -> Result<Transformed<Expr>> {
+fn with_name(key: Expr) -> Rewritten<Expr> {
     if matches!(key, Expr::Column(_) | Expr::Alias(_)) {
         return Ok(Transformed::no(key));
     }

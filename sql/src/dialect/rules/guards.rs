@@ -21,14 +21,14 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, lit};
 
 use crate::differences::is_watch;
 use crate::inspect::has_expression;
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 /// Rewrites an optimized plan, in which the `where` of a subquery has met that of its reader.
-pub(crate) fn guard_divisions(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
+pub(crate) fn guard_divisions(plan: LogicalPlan, state: &SessionState) -> Rewritten<LogicalPlan> {
     if !has_expression(&plan, is_division)? {
-        return Ok(plan);
+        return Ok(Transformed::no(plan));
     }
-    let guarded = plan.rewrite_up_with_subqueries(|plan| {
+    plan.rewrite_up_with_subqueries(|plan| {
         let (schema, names) = (&merge_schema(&plan.inputs()), NamePreserver::new(&plan));
         let scope = Scope { schema, state };
         plan.rewrite_expressions(|expr| {
@@ -36,8 +36,7 @@ pub(crate) fn guard_divisions(plan: LogicalPlan, state: &SessionState) -> Result
             let guarded = expr.rewrite_up(|part| scope.guard_sides(part))?;
             Ok(guarded.update_data(|expr| name.restore(expr)))
         })
-    })?;
-    Ok(guarded.data)
+    })
 }
 
 fn is_division(expr: &Expr) -> bool {
@@ -62,17 +61,15 @@ struct Scope<'s> {
 }
 
 impl Scope<'_> {
-    fn guard_sides(&self, expr: Expr) -> Result<Transformed<Expr>> {
+    fn guard_sides(&self, expr: Expr) -> Rewritten<Expr> {
         let mut binary = match expr {
             Expr::BinaryExpr(binary) if binary.op.is_logic_operator() => binary,
             other => return Ok(Transformed::no(other)),
         };
         let has_changed = self.guard(&mut binary.right, binary.op, &binary.left)?
             | self.guard(&mut binary.left, binary.op, &binary.right)?;
-        Ok(Transformed::new_transformed(
-            Expr::BinaryExpr(binary),
-            has_changed,
-        ))
+        let expr = Expr::BinaryExpr(binary);
+        Ok(Transformed::new_transformed(expr, has_changed))
     }
 
     /// Returns true if `other` guards some division of `side`.

@@ -31,43 +31,38 @@ use crate::inspect::{BY_POSITION, columns, depends_on_order, has_expression};
 use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 pub(crate) fn hand_on(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
-    let mut search = Search::default();
+    // Counting the operators that have got an order makes the names of their keys unique.
+    let mut operators = 0;
     plan.transform_down_with_subqueries(|plan| {
         let ordered = match &plan {
             LogicalPlan::Aggregate(aggregate)
                 if aggregate.aggr_expr.iter().any(lacks_order)
-                    && let Some(input) = Ordered::from_plan(&aggregate.input, &search)? =>
+                    && let Some(input) = Ordered::from_plan(&aggregate.input, operators)? =>
             {
                 input.aggregate(aggregate)?
             }
             LogicalPlan::Window(window)
                 if window.window_expr.iter().any(lacks_order)
-                    && let Some(input) = Ordered::from_plan(&window.input, &search)? =>
+                    && let Some(input) = Ordered::from_plan(&window.input, operators)? =>
             {
                 input.window(window)?
             }
             LogicalPlan::Distinct(Distinct::On(distinct))
-                if let Some(input) = Ordered::from_plan(&distinct.input, &search)? =>
+                if let Some(input) = Ordered::from_plan(&distinct.input, operators)? =>
             {
                 input.distinct_on(distinct.clone())
             }
             LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table))
                 if may_want_order(&table.continuation)?
-                    && let Some(rows) = Ordered::from_plan(&table.cte, &search)? =>
+                    && let Some(rows) = Ordered::from_plan(&table.cte, operators)? =>
             {
                 rows.materialized(table)?
             }
             _ => return Ok(Transformed::no(plan)),
         };
-        search.operators += 1;
+        operators += 1;
         Ok(Transformed::yes(ordered))
     })
-}
-
-#[derive(Default)]
-struct Search {
-    /// How many operators have got an order so far. It makes the names of their keys unique.
-    operators: usize,
 }
 
 /// Returns true if a plan may need the rows of a materialized table in their order.
@@ -122,26 +117,26 @@ struct Ordered {
 
 impl Ordered {
     /// Returns `None` if the rows have no order.
-    fn from_plan(plan: &LogicalPlan, search: &Search) -> Result<Option<Self>> {
+    fn from_plan(plan: &LogicalPlan, operators: usize) -> Result<Option<Self>> {
         match plan {
             LogicalPlan::Sort(sort) => {
                 let mut columns = columns(plan);
-                let keys = add_keys(&mut columns, &sort.expr, search.operators);
+                let keys = add_keys(&mut columns, &sort.expr, operators);
                 let wider = Projection::try_new(columns, Arc::new(plan.clone()))?;
                 let plan = Arc::new(LogicalPlan::Projection(wider));
-                Self { plan, keys }.with_arrival(search)
+                Self { plan, keys }.with_arrival(operators)
             }
             LogicalPlan::Distinct(Distinct::On(distinct))
                 if let Some(order) = &distinct.sort_expr =>
             {
                 let mut columns = distinct.select_expr.clone();
-                let keys = add_keys(&mut columns, order, search.operators);
+                let keys = add_keys(&mut columns, order, operators);
                 let (on, input) = (distinct.on_expr.clone(), distinct.input.clone());
                 let wider = DistinctOn::try_new(on, columns, Some(order.clone()), input)?;
                 Ok(Self::new(LogicalPlan::Distinct(Distinct::On(wider)), keys))
             }
-            LogicalPlan::Unnest(_) => match Self::from_first_ordered_input(plan, search)? {
-                Some(rows) => rows.with_arrival(search),
+            LogicalPlan::Unnest(_) => match Self::from_first_ordered_input(plan, operators)? {
+                Some(rows) => rows.with_arrival(operators),
                 None => Ok(None),
             },
             LogicalPlan::Projection(_)
@@ -149,16 +144,16 @@ impl Ordered {
             | LogicalPlan::Filter(_)
             | LogicalPlan::Limit(_)
             | LogicalPlan::Window(_)
-            | LogicalPlan::Join(_) => Self::from_first_ordered_input(plan, search),
+            | LogicalPlan::Join(_) => Self::from_first_ordered_input(plan, operators),
             _ => Ok(None),
         }
     }
 
-    fn from_first_ordered_input(plan: &LogicalPlan, search: &Search) -> Result<Option<Self>> {
+    fn from_first_ordered_input(plan: &LogicalPlan, operators: usize) -> Result<Option<Self>> {
         let mut keys = Vec::new();
         let mut wider = plan.clone().rewrite_children(|input| {
             if keys.is_empty()
-                && let Some(ordered) = Self::from_plan(&input, search)?
+                && let Some(ordered) = Self::from_plan(&input, operators)?
             {
                 keys = ordered.keys;
                 return Ok(Transformed::yes(Arc::unwrap_or_clone(ordered.plan)));
@@ -194,8 +189,8 @@ impl Ordered {
 
     /// Adds a last key that keeps tied rows as they come. Without it, `first` and `last` could give
     /// the same row, and the items of `unnest` would lose their order.
-    fn with_arrival(mut self, search: &Search) -> Result<Option<Self>> {
-        let name = format!("vivat:tie {} {}", search.operators, self.keys.len());
+    fn with_arrival(mut self, operators: usize) -> Result<Option<Self>> {
+        let name = format!("vivat:tie {} {}", operators, self.keys.len());
         let mut columns = columns(&self.plan);
         columns.push(Arrival::call().alias(&name));
         self.keys

@@ -195,8 +195,8 @@ fn narrowed(wide: Expr, data_type: &DataType) -> Expr {
 }
 
 /// Gives an optimized plan our `sum` for long decimals, which is faster than a wider type.
-pub(crate) fn check_decimal_sums(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let checked = plan.rewrite_up_with_subqueries(|mut plan| {
+pub(crate) fn check_decimal_sums(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|mut plan| {
         let (calls, input) = match &mut plan {
             LogicalPlan::Aggregate(aggregate) => (&mut aggregate.aggr_expr, &aggregate.input),
             LogicalPlan::Window(window) => (&mut window.window_expr, &window.input),
@@ -213,8 +213,7 @@ pub(crate) fn check_decimal_sums(plan: LogicalPlan) -> Result<LogicalPlan> {
             }
         }
         Ok(Transformed::new_transformed(plan, has_changed))
-    });
-    Ok(checked?.data)
+    })
 }
 
 /// DataFusion's `avg` widens long decimals by itself.

@@ -19,12 +19,12 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
 
 use crate::differences::is_watch;
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten, project};
 
 /// Rewrites an optimized plan.
-pub(crate) fn project_join_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn project_join_keys(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     let names = AliasGenerator::new();
-    let projected = plan.rewrite_up_with_subqueries(|plan| {
+    plan.rewrite_up_with_subqueries(|plan| {
         let LogicalPlan::Join(mut join) = plan else {
             return Ok(Transformed::no(plan));
         };
@@ -34,8 +34,8 @@ pub(crate) fn project_join_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
             .iter_mut()
             .map(|(left, right)| (left, right))
             .unzip();
-        let has_changed = project(&mut join.left, left_keys, &names)?
-            | project(&mut join.right, right_keys, &names)?;
+        let has_changed = add_keys(&mut join.left, left_keys, &names)?
+            | add_keys(&mut join.right, right_keys, &names)?;
 
         let join = LogicalPlan::Join(join);
         if !has_changed {
@@ -43,12 +43,11 @@ pub(crate) fn project_join_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
         }
         let without_keys = Projection::try_new(columns, Arc::new(join.recompute_schema()?))?;
         Ok(Transformed::yes(LogicalPlan::Projection(without_keys)))
-    })?;
-    Ok(projected.data)
+    })
 }
 
 /// Makes columns of a side's keys, and returns true, unless DataFusion can do that itself.
-fn project(
+fn add_keys(
     side: &mut Arc<LogicalPlan>,
     mut keys: Vec<&mut Expr>,
     names: &AliasGenerator,
@@ -62,9 +61,6 @@ fn project(
         let name = names.next("__key");
         columns.push(std::mem::replace(key, ident(&name)).alias(name));
     }
-    *side = Arc::new(LogicalPlan::Projection(Projection::try_new(
-        columns,
-        side.clone(),
-    )?));
+    *side = project(columns, side.clone())?;
     Ok(true)
 }

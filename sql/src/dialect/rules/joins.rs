@@ -7,8 +7,8 @@
 //! Each task builds that table anew. So a side that fits the memory is still shuffled if there are
 //! many tasks.
 
+use datafusion::common::JoinType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{JoinType, Result};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, PartitionMode};
@@ -82,11 +82,11 @@ fn needs_shuffle(plan: &Plan, join: &HashJoinExec, tuning: Tuning) -> bool {
 ///
 /// For the plain test, DataFusion estimates that all rows have found a partner. It would then
 /// broadcast what `left join ... where b.key is null` leaves of a large table.
-pub(crate) fn hide_null_tests(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn hide_null_tests(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     let is_outer = |below: &LogicalPlan| {
         Ok(matches!(below, LogicalPlan::Join(join) if join.join_type.is_outer()))
     };
-    let hidden = plan.rewrite_up_with_subqueries(|mut plan| {
+    plan.rewrite_up_with_subqueries(|mut plan| {
         if let LogicalPlan::Filter(filter) = &mut plan
             && let Expr::IsNull(tested) = &filter.predicate
             && filter.input.exists(is_outer)?
@@ -95,6 +95,5 @@ pub(crate) fn hide_null_tests(plan: LogicalPlan) -> Result<LogicalPlan> {
             return Ok(Transformed::yes(plan));
         }
         Ok(Transformed::no(plan))
-    });
-    Ok(hidden?.data)
+    })
 }

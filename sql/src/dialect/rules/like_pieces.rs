@@ -12,20 +12,19 @@ use datafusion::logical_expr::{ColumnarValue, Expr, Like, LogicalPlan};
 use memchr::memmem::Finder;
 
 use crate::functions::scalar;
-use crate::trees::{RewritePlan, RewriteTree};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 /// The name of the function that takes the operator's place. It never fails.
 pub(crate) const LIKE_PIECES: &str = "like_pieces";
 
 /// Rewrites the filters of an optimized plan, in which a pattern has the type of its text.
-pub(crate) fn replace_in_filters(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let replaced = plan.rewrite_up_with_subqueries(|plan| match plan {
+pub(crate) fn replace_in_filters(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|plan| match plan {
         LogicalPlan::Filter(_) => {
             plan.rewrite_expressions(|condition| condition.rewrite_up(|part| Ok(as_call(part))))
         }
         _ => Ok(Transformed::no(plan)),
-    });
-    Ok(replaced?.data)
+    })
 }
 
 fn as_call(expr: Expr) -> Transformed<Expr> {

@@ -46,16 +46,15 @@ pub(crate) fn in_formulas(expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
 }
 
 /// Does the same for the results of aggregates and windows, like a sum of both infinities.
-pub(crate) fn in_aggregates(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let rewritten = plan.rewrite_up_with_subqueries(|plan| {
+pub(crate) fn in_aggregates(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|plan| {
         replace_results(plan, |_, column, data_type| {
             if !matches!(data_type, DataType::Float32 | DataType::Float64) {
                 return Ok(None);
             }
             Ok(Some(nanvl(column, nan(data_type)?)))
         })
-    });
-    Ok(rewritten?.data)
+    })
 }
 
 fn nan(data_type: &DataType) -> Result<Expr> {

@@ -17,7 +17,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
 
 use crate::inspect::columns;
-use crate::trees::{RewritePlan, Rewritten};
+use crate::trees::{RewritePlan, Rewritten, project};
 
 pub(crate) fn compute_once(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     let names = AliasGenerator::new();
@@ -28,7 +28,7 @@ fn project_keys(mut plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<Logi
     let schema = plan.schema().clone();
     // The calls of one window must keep equal keys, so those share a column.
     let mut added: Vec<(Expr, String)> = Vec::new();
-    let mut project = |key: &mut Expr| {
+    let mut add_column = |key: &mut Expr| {
         if let Some((_, name)) = added.iter().find(|(known, _)| known == key) {
             *key = ident(name);
         } else if key.is_volatile() {
@@ -38,13 +38,15 @@ fn project_keys(mut plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<Logi
     };
     let input = match &mut plan {
         LogicalPlan::Sort(sort) => {
-            sort.expr.iter_mut().for_each(|key| project(&mut key.expr));
+            sort.expr
+                .iter_mut()
+                .for_each(|key| add_column(&mut key.expr));
             &mut sort.input
         }
         LogicalPlan::Window(window) => {
             for call in &mut window.window_expr {
                 let name = NamePreserver::new_for_projection().save(call);
-                window_keys(call).into_iter().for_each(&mut project);
+                window_keys(call).into_iter().for_each(&mut add_column);
                 *call = name.restore(std::mem::take(call));
             }
             &mut window.input
@@ -57,10 +59,7 @@ fn project_keys(mut plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<Logi
 
     let mut wider = columns(input);
     wider.extend(added.into_iter().map(|(key, name)| key.alias(name)));
-    *input = Arc::new(LogicalPlan::Projection(Projection::try_new(
-        wider,
-        input.clone(),
-    )?));
+    *input = project(wider, input.clone())?;
     let own = schema.iter().map(Expr::from).collect();
     let without_keys = Projection::try_new(own, Arc::new(plan.recompute_schema()?))?;
     Ok(Transformed::yes(LogicalPlan::Projection(without_keys)))

@@ -10,20 +10,21 @@
 use std::collections::HashSet;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::Result;
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 
 use crate::source::names::unused;
+use crate::trees::Rewritten;
 
 /// Rewrites a plan before the analyzer does.
-pub(crate) fn make_unique(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn make_unique(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     let fields = plan.schema().fields();
     let names: HashSet<_> = fields.iter().map(|field| field.name()).collect();
     let has_views = fields
         .iter()
         .any(|field| matches!(field.data_type(), DataType::Utf8View | DataType::BinaryView));
     if !has_views || names.len() == fields.len() {
-        return Ok(plan);
+        return Ok(Transformed::no(plan));
     }
 
     let mut taken = HashSet::new();
@@ -34,7 +35,8 @@ pub(crate) fn make_unique(plan: LogicalPlan) -> Result<LogicalPlan> {
             Expr::from((table, field)).alias(unused(field.name().clone(), &mut taken))
         })
         .collect();
-    Projection::try_new(columns, plan.into()).map(LogicalPlan::Projection)
+    let projection = Projection::try_new(columns, plan.into())?;
+    Ok(Transformed::yes(LogicalPlan::Projection(projection)))
 }
 
 #[cfg(test)]
@@ -57,6 +59,6 @@ mod tests {
             .unwrap();
 
         assert!(state.optimize(&plan).is_err(), "delete this rule");
-        state.optimize(&make_unique(plan).unwrap()).unwrap();
+        state.optimize(&make_unique(plan).unwrap().data).unwrap();
     }
 }

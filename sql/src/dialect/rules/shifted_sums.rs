@@ -22,7 +22,7 @@ use datafusion::logical_expr::{
 use super::integers::WIDE;
 use crate::functions::scalar;
 use crate::inspect::columns;
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten};
 
 /// Fewer sums cost less than the four aggregates that would replace them.
 const SUMS_MIN: usize = 3;
@@ -30,8 +30,8 @@ const SUMS_MIN: usize = 3;
 const TOTAL: DataType = DataType::Decimal128(38, 0);
 
 /// Rewrites an optimized plan, in which an expression that several sums share has become a column.
-pub(crate) fn sum_once(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let rewritten = plan.rewrite_up_with_subqueries(|plan| {
+pub(crate) fn sum_once(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|plan| {
         let LogicalPlan::Aggregate(aggregate) = &plan else {
             return Ok(Transformed::no(plan));
         };
@@ -40,8 +40,7 @@ pub(crate) fn sum_once(plan: LogicalPlan) -> Result<LogicalPlan> {
             return Ok(Transformed::no(plan));
         }
         with_shared_sums(aggregate, &shared).map(Transformed::yes)
-    });
-    Ok(rewritten?.data)
+    })
 }
 
 /// Returns the column and the constant of a call like `sum(x + 7)`.

@@ -9,15 +9,14 @@
 
 use std::sync::Arc;
 
-use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{LogicalPlan, Projection, Sort};
 
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten};
 
 /// Rewrites a plan before the analyzer does.
-pub(crate) fn order_by_name(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let ordered = plan.rewrite_up_with_subqueries(|mut plan| {
+pub(crate) fn order_by_name(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|mut plan| {
         if let LogicalPlan::Projection(selected) = &mut plan
             && let LogicalPlan::Sort(sort) = &*selected.input
             && let LogicalPlan::Projection(needed) = &*sort.input
@@ -33,6 +32,5 @@ pub(crate) fn order_by_name(plan: LogicalPlan) -> Result<LogicalPlan> {
             return Ok(Transformed::yes(plan));
         }
         Ok(Transformed::no(plan))
-    })?;
-    Ok(ordered.data)
+    })
 }

@@ -26,7 +26,7 @@ use super::witness::DuckDb;
 use crate::choices::Rule;
 
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
-const SEEDS: u64 = 50;
+const SEEDS: u64 = 80;
 /// From so many seeds on, every form of the grammar must occur in a confirmed query.
 const LONG_RUN_SEEDS: u64 = 20_000;
 /// So many failures with the same first words are shrunk.

@@ -19,7 +19,7 @@ use datafusion::prelude::SessionContext;
 use parking_lot::Mutex;
 use vivat_engine::CancelFlag;
 
-use crate::trees::Plan;
+use crate::trees::{Plan, Rewritten};
 
 /// The rules of the two optimizers without which some query cannot run.
 const NEEDED_RULES: [&str; 20] = [
@@ -131,12 +131,12 @@ impl AnyPlan for Plan {
 pub(crate) fn pass<P: AnyPlan>(
     name: &str,
     plan: P,
-    rewrite: impl FnOnce(P) -> Result<P>,
+    rewrite: impl FnOnce(P) -> Rewritten<P>,
 ) -> Result<P> {
     if current().is_none() || is_plain() {
-        return rewrite(plan);
+        return Ok(rewrite(plan)?.data);
     }
-    let rewritten = rewrite(plan.clone())?;
+    let rewritten = rewrite(plan.clone())?.data;
     note(name, rewritten.differs_from(&plan));
     Ok(rewritten)
 }
@@ -144,7 +144,7 @@ pub(crate) fn pass<P: AnyPlan>(
 pub(crate) fn for_speed<P: AnyPlan>(
     name: &str,
     plan: P,
-    rewrite: impl FnOnce(P) -> Result<P>,
+    rewrite: impl FnOnce(P) -> Rewritten<P>,
 ) -> Result<P> {
     if is_plain() {
         return Ok(plan);
@@ -236,7 +236,9 @@ impl AnalyzerRule for Watched<dyn AnalyzerRule + Send + Sync> {
     }
 
     fn analyze(&self, plan: LogicalPlan, config: &ConfigOptions) -> Result<LogicalPlan> {
-        pass(self.0.name(), plan, |plan| self.0.analyze(plan, config))
+        pass(self.0.name(), plan, |plan| {
+            self.0.analyze(plan, config).map(Transformed::yes)
+        })
     }
 }
 
@@ -270,7 +272,9 @@ impl PhysicalOptimizerRule for Watched<dyn PhysicalOptimizerRule + Send + Sync> 
     }
 
     fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
-        pass(self.0.name(), plan, |plan| self.0.optimize(plan, config))
+        pass(self.0.name(), plan, |plan| {
+            self.0.optimize(plan, config).map(Transformed::yes)
+        })
     }
 
     fn optimize_with_context(
@@ -279,7 +283,9 @@ impl PhysicalOptimizerRule for Watched<dyn PhysicalOptimizerRule + Send + Sync> 
         context: &dyn PhysicalOptimizerContext,
     ) -> Result<Plan> {
         pass(self.0.name(), plan, |plan| {
-            self.0.optimize_with_context(plan, context)
+            self.0
+                .optimize_with_context(plan, context)
+                .map(Transformed::yes)
         })
     }
 }

@@ -26,11 +26,11 @@ use datafusion::logical_expr::{
 
 use self::groups::Groups;
 use crate::inspect::depends_on_order;
-use crate::trees::RewritePlan;
+use crate::trees::{RewritePlan, Rewritten};
 
 /// Rewrites an optimized plan, whose aggregates can no longer lose their keys.
-pub(crate) fn replace_calls(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let replaced = plan.rewrite_up_with_subqueries(|mut plan| {
+pub(crate) fn replace_calls(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(|mut plan| {
         let mut has_changed = false;
         if let LogicalPlan::Aggregate(aggregate) = &mut plan
             && !grouping_set_to_exprlist(&aggregate.group_expr)?.is_empty()
@@ -46,8 +46,7 @@ pub(crate) fn replace_calls(plan: LogicalPlan) -> Result<LogicalPlan> {
             }
         }
         Ok(Transformed::new_transformed(plan, has_changed))
-    });
-    Ok(replaced?.data)
+    })
 }
 
 /// Returns true if it has replaced the function.

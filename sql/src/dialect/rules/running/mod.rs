@@ -25,20 +25,19 @@ use datafusion::physical_plan::{
 use self::calls::Call;
 use self::stream::Windows;
 use crate::inspect::has_expression;
-use crate::trees::{Plan, RewriteTree, with_inputs};
+use crate::trees::{Plan, RewriteTree, Rewritten, with_inputs};
 
 /// Replaces the window operators of `plan` that it can. `logical` is what the plan was made from.
-pub(crate) fn replace_windows(plan: Plan, logical: &LogicalPlan) -> Result<Plan> {
+pub(crate) fn replace_windows(plan: Plan, logical: &LogicalPlan) -> Rewritten<Plan> {
     if has_filtered_window(logical)? {
-        return Ok(plan);
+        return Ok(Transformed::no(plan));
     }
-    let replaced = plan.rewrite_up(|plan| {
+    plan.rewrite_up(|plan| {
         Ok(match RunningWindowExec::from_plan(&plan) {
             Some(running) => Transformed::yes(running),
             None => Transformed::no(plan),
         })
-    });
-    Ok(replaced?.data)
+    })
 }
 
 /// A physical window function does not tell whether it has a `filter (where ...)`.

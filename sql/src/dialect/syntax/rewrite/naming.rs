@@ -4,11 +4,12 @@
 use std::collections::{HashMap, HashSet};
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Distinct, Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Select, SelectItem,
+    BinaryOperator, Distinct, Expr, GroupByExpr, OrderBy, OrderByKind, Select, SelectItem,
     TableFactor, UnaryOperator,
 };
 
 use super::from::is_column;
+use super::shadowed::column_name;
 use super::{build, calls, macros};
 use crate::dialect::walk;
 use crate::source::names::unused;
@@ -192,20 +193,12 @@ fn is_lookup(expr: &Expr) -> bool {
 }
 
 /// Returns the name of a subquery that selects a plain column. It clashes with that of any table.
-fn subquery_column(expr: &Expr) -> Option<&Ident> {
+fn subquery_column(expr: &Expr) -> Option<&str> {
     let Expr::Subquery(query) = expr else {
         return None;
     };
     match query.body.as_select()?.projection.as_slice() {
         [SelectItem::UnnamedExpr(item)] => column_name(item),
-        _ => None,
-    }
-}
-
-fn column_name(expr: &Expr) -> Option<&Ident> {
-    match expr {
-        Expr::Identifier(name) => Some(name),
-        Expr::CompoundIdentifier(path) => path.last(),
         _ => None,
     }
 }

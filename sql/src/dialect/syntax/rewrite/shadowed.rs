@@ -182,7 +182,7 @@ fn aliased<'s>(select: &'s Select, name: &str) -> Option<&'s Expr> {
     })
 }
 
-fn column_name(expr: &Expr) -> Option<&str> {
+pub(super) fn column_name(expr: &Expr) -> Option<&str> {
     match without_parentheses(expr) {
         Expr::Identifier(name) => Some(&name.value),
         Expr::CompoundIdentifier(path) => Some(&path.last()?.value),
