@@ -39,7 +39,8 @@ use datafusion::sql::sqlparser::tokenizer::Location;
 use futures_util::FutureExt;
 
 use super::growth::{fences, filters, formulas, pins, repeats};
-use super::rules::unique_keys::{self, SoundRelations, forget_keys};
+use super::rules::relations::Relations;
+use super::rules::unique_keys::{self, forget_keys};
 use super::rules::{
     correlated_in, day_shifts, decimals, distinct_keys, durations, extremes, group_keys,
     grouping_sets, guards, inherited_order, integers, join_keys, join_orders, joins, lateral,
@@ -173,8 +174,7 @@ impl<'s> ScriptPasses<'s> {
         // Lets each use of a column like `$5` choose between text and value. `text_values.rs`
         let statement = Statement::Statement(Box::new(tree));
         let planned = self.text_values.plan(state, statement.clone()).await;
-        let (Err(_), Some(relations)) =
-            (&planned, state.config().get_extension::<SoundRelations>())
+        let (Err(_), Some(relations)) = (&planned, state.config().get_extension::<Relations>())
         else {
             return planned;
         };
@@ -198,14 +198,14 @@ impl<'s> ScriptPasses<'s> {
 ///
 /// Call it before `with_default_features`: the first planner that takes an expression wins.
 pub(crate) fn add_planners(mut builder: SessionStateBuilder) -> SessionStateBuilder {
-    let relations = Arc::new(SoundRelations::default());
+    let relations = Arc::new(Relations::default());
     let config = builder.config().get_or_insert_default();
     config.set_extension(relations.clone());
     builder
         // Plans operators and calls by the types of their operands, like `//` or the difference
         // of two ranks. `corrections.slt`, `coercion.slt`
         .with_expr_planners(vec![Arc::new(operands::OperandTypes)])
-        // Keeps the key of a subquery from adding columns to `group by`. `inferences.slt`
+        // Corrects the keys, the names and the types of the tables in `from`. `inferences.slt`
         .with_relation_planners(vec![relations])
         // Gives `timestamptz` a zone. `corrections.slt`
         .with_type_planner(Arc::new(times::ZonedTimestamps))

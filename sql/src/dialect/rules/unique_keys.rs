@@ -6,18 +6,13 @@
 //! Files have no keys, so no plan gains much from this knowledge.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Dependency, FunctionalDependencies, Result};
-use datafusion::logical_expr::planner::{
-    PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
-};
 use datafusion::logical_expr::utils::passthrough_field_index;
 use datafusion::logical_expr::{Distinct, LogicalPlan, MaterializedCtePlan};
-use datafusion::sql::sqlparser::ast::{Expr, TableFactor, WindowFrame, WindowType};
+use datafusion::sql::sqlparser::ast::{Expr, WindowFrame, WindowType};
 
-use super::series;
 use crate::trees::{RewritePlan, Rewritten};
 
 /// The rules of DataFusion's optimizer that read keys.
@@ -53,45 +48,15 @@ fn forget(mut plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     Ok(Transformed::yes(plan))
 }
 
-/// Removes the keys of a table in `from`. While DataFusion builds a plan, it adds to a `group by`
-/// all columns that its keys determine. Only one planner can wrap a table, so this one also calls
-/// [`series`].
-#[derive(Debug, Default)]
-pub(crate) struct SoundRelations {
-    /// The next call comes from this planner's own request to DataFusion.
-    is_delegating: AtomicBool,
-    /// If set, the keys that do hold stay. A query may then select such a column without grouping
-    /// by it, as former releases allow.
-    pub(crate) keeps_sound_keys: AtomicBool,
-}
-
-impl RelationPlanner for SoundRelations {
-    fn plan_relation(
-        &self,
-        relation: TableFactor,
-        context: &mut dyn RelationPlannerContext,
-    ) -> Result<RelationPlanning> {
-        if self.is_delegating.fetch_not(Ordering::Relaxed) {
-            return Ok(RelationPlanning::Original(Box::new(relation)));
-        }
-        let is_call = matches!(
-            relation,
-            TableFactor::Table { args: Some(_), .. } | TableFactor::Function { .. }
-        );
-        let call = is_call.then(|| relation.to_string());
-        let mut plan = context.plan(relation)?;
-        if let Some(call) = call {
-            plan = series::name_after(&call, plan)?;
-        }
-        if !plan.schema().functional_dependencies().is_empty()
-            && (!self.keeps_sound_keys.load(Ordering::Relaxed)
-                || plan.exists(|operator| Ok(infers_wrong_key(operator)))?)
-        {
-            plan = forget_keys(plan)?.data;
-        }
-        let planned = PlannedRelation::new(plan, None);
-        Ok(RelationPlanning::Planned(Box::new(planned)))
+/// Removes the keys of a table in `from`, but for those that do hold if `keeps_sound_keys` is set.
+/// While DataFusion builds a plan, it adds to a `group by` all columns that its keys determine.
+pub(super) fn in_relation(plan: LogicalPlan, keeps_sound_keys: bool) -> Result<LogicalPlan> {
+    let may_stay = plan.schema().functional_dependencies().is_empty()
+        || keeps_sound_keys && !plan.exists(|operator| Ok(infers_wrong_key(operator)))?;
+    if may_stay {
+        return Ok(plan);
     }
+    Ok(forget_keys(plan)?.data)
 }
 
 /// Returns true if an operator groups by a repeated key, and by something that the key leaves open.

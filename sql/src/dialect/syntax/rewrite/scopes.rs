@@ -16,7 +16,9 @@ use datafusion::sql::sqlparser::ast::{
 
 use super::aliases::{Aliases, COPIED_NODES_MAX};
 use super::summarize::{SUMMARIZED, summarize};
+use super::volatile::relations;
 use super::{build, naming, shadowed, using};
+use crate::dialect::rules::relations::FIRST_TERM;
 use crate::dialect::walk::{self, VisitorMut};
 
 /// Returns the columns of a query.
@@ -72,6 +74,9 @@ impl VisitorMut for Scopes<'_> {
                 self.declare(number, first_term);
             }
             walk::visit_mut(&mut table.query, self)?;
+            if is_recursive && relations(&table.query).contains(&table.alias.name.value) {
+                mark_first_term(&mut table.query.body);
+            }
             self.declare(number, table);
         }
         ControlFlow::Continue(())
@@ -353,5 +358,17 @@ impl VisitorMut for Replacer<'_> {
             *expr = meaning;
         }
         ControlFlow::Continue(())
+    }
+}
+
+/// Makes a subquery of the first term of a recursive table. See [`FIRST_TERM`].
+fn mark_first_term(body: &mut SetExpr) {
+    let mut outer = build::query(&format!("select * from (select 1) \"{FIRST_TERM}\""), &[]);
+    if let SetExpr::SetOperation { left, .. } = body
+        && let SetExpr::Select(select) = &mut *outer.body
+        && let TableFactor::Derived { subquery, .. } = &mut select.from[0].relation
+    {
+        std::mem::swap(&mut subquery.body, left);
+        *left = outer.body;
     }
 }

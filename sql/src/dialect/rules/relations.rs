@@ -1,0 +1,68 @@
+//! Corrects each table in `from` as soon as DataFusion has planned it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Result, TableReference};
+use datafusion::logical_expr::planner::{
+    PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
+};
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use datafusion::sql::sqlparser::ast::TableFactor;
+
+use super::unique_keys;
+use crate::dialect::coercion::coerce;
+use crate::trees::RewriteTree;
+
+/// The alias of the first term of a recursive table. Its types must be final before the second
+/// term is planned.
+pub(crate) const FIRST_TERM: &str = "first term";
+
+#[derive(Debug, Default)]
+pub(crate) struct Relations {
+    /// The next call comes from this planner's own request to DataFusion.
+    is_delegating: AtomicBool,
+    /// If set, a query may select a column that a key of its groups determines.
+    pub(crate) keeps_sound_keys: AtomicBool,
+}
+
+impl RelationPlanner for Relations {
+    fn plan_relation(
+        &self,
+        relation: TableFactor,
+        context: &mut dyn RelationPlannerContext,
+    ) -> Result<RelationPlanning> {
+        if self.is_delegating.fetch_not(Ordering::Relaxed) {
+            return Ok(RelationPlanning::Original(Box::new(relation)));
+        }
+        let plan = match &relation {
+            TableFactor::Table { args: Some(_), .. } | TableFactor::Function { .. } => {
+                name_scan(&relation.to_string(), context.plan(relation)?)?
+            }
+            TableFactor::Derived { alias, .. }
+                if alias.iter().any(|own| own.name.value == FIRST_TERM) =>
+            {
+                coerce(context.plan(relation)?)?
+            }
+            _ => context.plan(relation)?,
+        };
+        let plan = unique_keys::in_relation(plan, self.keeps_sound_keys.load(Ordering::Relaxed))?;
+        let planned = PlannedRelation::new(plan, None);
+        Ok(RelationPlanning::Planned(Box::new(planned)))
+    }
+}
+
+/// Names the scan of a table function after its call, below an alias with its former name.
+///
+/// DataFusion compares scans by their names, and calls both `range(3)` and `range(5)` "range()". So
+/// it would compute only one of two subqueries that differ in those arguments.
+fn name_scan(call: &str, plan: LogicalPlan) -> Result<LogicalPlan> {
+    let named = plan.rewrite_up(|plan| {
+        let LogicalPlan::TableScan(scan) = plan else {
+            return Ok(Transformed::no(plan));
+        };
+        let named = LogicalPlanBuilder::scan(TableReference::bare(call), scan.source, None)?;
+        Ok(Transformed::yes(named.alias(scan.table_name)?.build()?))
+    });
+    Ok(named?.data)
+}
