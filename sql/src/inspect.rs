@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use datafusion::arrow::compute::DatePart;
-use datafusion::common::Result;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::{JoinType, Result};
 use datafusion::logical_expr::{Expr, LogicalPlan, WindowFrameUnits};
 use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext};
 
@@ -23,6 +23,30 @@ pub(crate) const BY_POSITION: [&str; 10] = [
     "row_number",
     "string_agg",
 ];
+
+/// Returns true if a plan has at most one row. DataFusion's `max_rows` says so also for grouping sets
+/// over one row, and for a full join of two.
+pub(crate) fn has_one_row(plan: &LogicalPlan) -> bool {
+    let inputs_have_one = || plan.inputs().into_iter().all(has_one_row);
+    match plan {
+        LogicalPlan::Aggregate(aggregate) => match aggregate.group_expr.first() {
+            None => true,
+            Some(Expr::GroupingSet(_)) => false,
+            Some(_) => inputs_have_one(),
+        },
+        LogicalPlan::Join(join) => join.join_type != JoinType::Full && inputs_have_one(),
+        LogicalPlan::Limit(_) | LogicalPlan::Values(_) | LogicalPlan::EmptyRelation(_) => {
+            plan.max_rows().is_some_and(|rows| rows <= 1)
+        }
+        LogicalPlan::Distinct(_)
+        | LogicalPlan::Filter(_)
+        | LogicalPlan::Projection(_)
+        | LogicalPlan::Sort(_)
+        | LogicalPlan::SubqueryAlias(_)
+        | LogicalPlan::Window(_) => inputs_have_one(),
+        _ => false,
+    }
+}
 
 /// Returns an expression for each column of a plan.
 pub(crate) fn columns(plan: &LogicalPlan) -> Vec<Expr> {

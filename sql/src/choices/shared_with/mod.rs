@@ -34,6 +34,7 @@ pub(crate) use self::narrow::narrow_tables;
 pub(crate) use self::subqueries::subqueries_in_turn;
 use super::expressions::has_failing_column;
 use super::{Chooser, Rule};
+use crate::inspect::has_one_row;
 use crate::trees::{RewritePlan, project};
 
 /// A table that reads fewer rows is computed again in less time than a further stage takes.
@@ -125,7 +126,7 @@ fn share(plan: LogicalPlan, copies: &Copies) -> Result<LogicalPlan> {
     let scan = MaterializedCteScan::new(id, &copies.name, body.schema().clone());
     let mut scan = LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan));
     // Some correlated subqueries are allowed only if they surely have one row.
-    if body.max_rows().is_some_and(|rows| rows <= 1) {
+    if has_one_row(&body) {
         scan = LogicalPlanBuilder::new(scan).limit(0, Some(1))?.build()?;
     }
 

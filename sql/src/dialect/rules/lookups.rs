@@ -29,7 +29,7 @@ use datafusion::logical_expr::{
 };
 
 use crate::functions::scalar;
-use crate::inspect::columns;
+use crate::inspect::{columns, has_one_row};
 use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 const FOUND: &str = "__found";
@@ -142,10 +142,6 @@ fn takes_first_row(limit: &Limit) -> Result<bool> {
         (limit.get_skip_type()?, limit.get_fetch_type()?),
         (SkipType::Literal(0), FetchType::Literal(Some(1)))
     ))
-}
-
-fn has_one_row(plan: &LogicalPlan) -> bool {
-    plan.max_rows().is_some_and(|rows| rows <= 1)
 }
 
 fn is_aggregated(plan: &LogicalPlan) -> bool {
