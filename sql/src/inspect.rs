@@ -24,8 +24,8 @@ pub(crate) const BY_POSITION: [&str; 10] = [
     "string_agg",
 ];
 
-/// Returns true if a plan has at most one row. DataFusion's `max_rows` says so also for grouping sets
-/// over one row, and for a full join of two.
+/// Returns true if a plan has at most one row. DataFusion's `max_rows` says so also for grouping
+/// sets over one row, and for a full join of two.
 pub(crate) fn has_one_row(plan: &LogicalPlan) -> bool {
     let inputs_have_one = || plan.inputs().into_iter().all(has_one_row);
     match plan {

@@ -51,10 +51,8 @@ pub(crate) fn split_joins(plan: LogicalPlan, chooser: &Chooser) -> Rewritten<Log
         let cost = left
             .saturating_add(right)
             .saturating_mul(PAIRS_PER_ROW * branches.len() as u64);
-        if !chooser.accepts(
-            Rule::OrUnion,
-            left.saturating_mul(right) > cost.max(PAIRS_MIN),
-        ) {
+        let gains = left.saturating_mul(right) > cost.max(PAIRS_MIN);
+        if !chooser.accepts(Rule::OrUnion, gains) {
             return Ok(Transformed::no(plan));
         }
 
@@ -351,11 +349,8 @@ impl SplitJoin {
         };
         let mut inputs = Vec::new();
         for (number, branch) in self.branches.iter().enumerate() {
-            inputs.push(branch.join(
-                self.sides.clone(),
-                JoinType::Inner,
-                &self.branches[..number],
-            )?);
+            let earlier = &self.branches[..number];
+            inputs.push(branch.join(self.sides.clone(), JoinType::Inner, earlier)?);
         }
         for side in outer_sides {
             inputs.push(with_nulls(self.unmatched(*side, &self.branches)?, join)?);
@@ -369,11 +364,8 @@ impl SplitJoin {
         for (number, branch) in self.branches.iter().enumerate() {
             let mut sides = self.sides.clone();
             sides[side] = self.unmatched(side, &self.branches[..number])?;
-            inputs.push(branch.join(
-                sides,
-                [JoinType::LeftSemi, JoinType::RightSemi][side],
-                &[],
-            )?);
+            let semi = [JoinType::LeftSemi, JoinType::RightSemi][side];
+            inputs.push(branch.join(sides, semi, &[])?);
         }
         Ok(inputs)
     }
@@ -382,11 +374,8 @@ impl SplitJoin {
     fn unmatched(&self, side: usize, branches: &[Branch]) -> Result<Arc<LogicalPlan>> {
         let mut sides = self.sides.clone();
         for branch in branches {
-            sides[side] = branch.join(
-                sides.clone(),
-                [JoinType::LeftAnti, JoinType::RightAnti][side],
-                &[],
-            )?;
+            let anti = [JoinType::LeftAnti, JoinType::RightAnti][side];
+            sides[side] = branch.join(sides.clone(), anti, &[])?;
         }
         Ok(sides[side].clone())
     }

@@ -1,4 +1,4 @@
-//! Lets DataFusion call plain functions as its rules. `explain verbose` and errors show their names.
+//! Lets DataFusion call plain functions as its rules.
 
 use std::sync::Arc;
 

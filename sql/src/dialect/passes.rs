@@ -348,7 +348,7 @@ pub(crate) async fn physical_plan(
             .map(Transformed::yes)
     })?;
 
-    // Drops the columns and rows of such a table that no reader wants. `shared_with.slt`
+    // Drops the tables, columns and rows of those that no reader wants. `shared_with.slt`
     let optimized = for_speed("narrow_tables", optimize(shared, state)?, |plan| {
         shared_with::narrow_tables(plan, state)
     })?;

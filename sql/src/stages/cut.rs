@@ -35,9 +35,10 @@ const BROADCAST_PARTS_MAX: usize = 16;
 /// The size that is assumed for a row of a result.
 const ROW_BYTES: u64 = 256;
 /// The operators that look at one row at a time.
-const ROW_BY_ROW: [&str; 4] = [
+const ROW_BY_ROW: [&str; 5] = [
     "CooperativeExec",
     "FilterExec",
+    "KeylessExec",
     "ProjectionExec",
     "UnorderedExec",
 ];

@@ -58,8 +58,9 @@ pub(crate) fn replace_nested_loops(plan: Plan, chooser: &Chooser) -> Rewritten<P
         if let Some(join) = nested_loop(&plan)
             && let Some(condition) = join.filter().and_then(Condition::from_filter)
         {
-            let rows = estimated_rows(join.left()).unwrap_or_default();
-            chooser.note(Rule::RangeIndex, "the side that all tasks read", rows);
+            if let Some(rows) = estimated_rows(join.left()) {
+                chooser.note(Rule::RangeIndex, "the side that all tasks read", rows);
+            }
             let kind = (*join.join_type(), join.projection().as_deref());
             let join: Plan = Arc::new(RangeJoinExec::new(&plan, kind, condition, chooser));
             return Ok(Transformed::yes(join));

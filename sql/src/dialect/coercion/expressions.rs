@@ -9,7 +9,7 @@ use datafusion::functions::expr_fn::nullif;
 use datafusion::logical_expr::binary::binary_numeric_coercion;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, Projection, Subquery, cast, lit, when,
+    BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, Subquery, cast, lit, when,
 };
 
 use super::operands::{Coercion, Scope};
@@ -20,6 +20,7 @@ use crate::dialect::growth::may_copy;
 use crate::functions::PIN;
 use crate::functions::markers::WHOLE;
 use crate::inspect::{columns, date_part};
+use crate::trees;
 
 impl Coercion {
     /// Rewrites an expression whose operands are rewritten already.
@@ -259,7 +260,6 @@ pub(super) fn project(plan: &mut Arc<LogicalPlan>, values: Vec<Expr>) -> Result<
         .into_iter()
         .zip(plan.schema().iter())
         .map(|(value, (table, field))| value.alias_qualified(table.cloned(), field.name()));
-    let projection = Projection::try_new(named.collect(), Arc::clone(plan))?;
-    *plan = Arc::new(LogicalPlan::Projection(projection));
+    *plan = trees::project(named.collect(), Arc::clone(plan))?;
     Ok(())
 }

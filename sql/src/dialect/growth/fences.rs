@@ -27,7 +27,7 @@ use crate::choices::expressions::has_failing_column;
 use crate::functions::markers::mark;
 use crate::lineage::{Origin, origin};
 use crate::probe::threshold;
-use crate::trees::{RewritePlan, RewriteTree, Rewritten};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten, project};
 
 pub(crate) const FENCE: &str = "fence";
 
@@ -98,8 +98,7 @@ fn fence_items(projection: &mut Projection) -> Result<()> {
         let name = format!("vivat:fenced {}", below.len());
         below.push(std::mem::replace(expr, ident(&name)).alias(name));
     }
-    let below = Projection::try_new(below, projection.input.clone())?;
-    projection.input = Arc::new(LogicalPlan::Projection(below));
+    projection.input = project(below, projection.input.clone())?;
     Ok(())
 }
 

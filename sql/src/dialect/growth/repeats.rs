@@ -78,17 +78,13 @@ impl Views {
             Statement::CreateView(view) => (&mut view.query, Some((&view.name, &view.columns))),
             _ => return,
         };
-        let read = relations(query)
-            .into_iter()
-            .filter_map(|name| self.get(&name));
+        let names = relations(query);
+        let read = names.iter().filter_map(|name| self.get(name));
         let copies = read.fold(1, |all: usize, view| all.saturating_add(view.copies));
         let created = created.and_then(|(name, columns)| {
             let names = columns.iter().map(|column| column.name.clone());
-            Some(build::common_table(
-                name.0.last()?.as_ident()?,
-                names.collect(),
-                query,
-            ))
+            let name = name.0.last()?.as_ident()?;
+            Some(build::common_table(name, names.collect(), query))
         });
 
         if copies > threshold(COPIES_MAX, 2) {

@@ -28,7 +28,7 @@ use datafusion::logical_expr::{
 };
 
 use crate::inspect::{BY_POSITION, columns, depends_on_order, has_expression};
-use crate::trees::{RewritePlan, RewriteTree, Rewritten};
+use crate::trees::{RewritePlan, RewriteTree, Rewritten, project};
 
 pub(crate) fn hand_on(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     // Counting the operators that have got an order makes the names of their keys unique.
@@ -122,8 +122,7 @@ impl Ordered {
             LogicalPlan::Sort(sort) => {
                 let mut columns = columns(plan);
                 let keys = add_keys(&mut columns, &sort.expr, operators);
-                let wider = Projection::try_new(columns, Arc::new(plan.clone()))?;
-                let plan = Arc::new(LogicalPlan::Projection(wider));
+                let plan = project(columns, Arc::new(plan.clone()))?;
                 Self { plan, keys }.with_arrival(operators)
             }
             LogicalPlan::Distinct(Distinct::On(distinct))

@@ -11,10 +11,12 @@
 //! ```
 
 use datafusion::common::alias::AliasGenerator;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, NullHandling, Result, UnnestOptions, plan_err};
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection, lit};
+use datafusion::logical_expr::{
+    Expr, Join, LogicalPlan, LogicalPlanBuilder, Operator, Projection, lit,
+};
 use datafusion::optimizer::decorrelate_lateral_join::DecorrelateLateralJoin;
 use datafusion::optimizer::{OptimizerContext, OptimizerRule};
 
@@ -37,7 +39,7 @@ pub(crate) fn inline(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
         {
             plan_err!(
                 "`distinct` in a lateral subquery must list the columns that it compares with \
-                 the outer row, unless it compares them by `=`: list them, or move \
+                 the outer row, unless `=` has them on one side: list them, or move \
                  `distinct` to the outer query"
             )
         }
@@ -50,11 +52,9 @@ pub(crate) fn inline(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
 pub(crate) fn decorrelate(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     let config = OptimizerContext::new();
     plan.transform_down_with_subqueries(|plan| {
-        let joined = DecorrelateLateralJoin::new().rewrite(plan, &config)?;
-        Ok(Transformed::new_transformed(
-            joined.data,
-            joined.transformed,
-        ))
+        let mut joined = DecorrelateLateralJoin::new().rewrite(plan, &config)?;
+        joined.tnr = TreeNodeRecursion::Continue;
+        Ok(joined)
     })
 }
 
@@ -63,8 +63,9 @@ pub(crate) fn decorrelate(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
 fn keeps_duplicates(plan: &LogicalPlan) -> bool {
     let is_kept = |column: &&Column| plan.schema().has_column_with_unqualified_name(&column.name);
     let adds_key = |test: &Expr| {
-        let has_one_value = matches!(test, Expr::BinaryExpr(sides) if is_equality(sides.op)
-            && (is_key(&sides.left, &sides.right) || is_key(&sides.right, &sides.left)));
+        let has_one_value = matches!(test, Expr::BinaryExpr(sides)
+            if is_key(&sides.left, sides.op, &sides.right)
+                || is_key(&sides.right, sides.op, &sides.left));
         test.contains_outer() && !has_one_value && !test.column_refs().iter().all(is_kept)
     };
     let is_distinct = matches!(plan, LogicalPlan::Distinct(_))
@@ -87,12 +88,12 @@ fn has_own(plan: &LogicalPlan, test: &dyn Fn(&LogicalPlan) -> bool) -> bool {
 
 /// Returns true if `own = outer` leaves one value in the column that DataFusion adds. `lookups.rs`
 /// makes a column of any expression that does not read the outer row.
-fn is_key(own: &Expr, outer: &Expr) -> bool {
+fn is_key(own: &Expr, operator: Operator, outer: &Expr) -> bool {
     let is_shifted = matches!(own, Expr::ScalarFunction(call)
-        if matches!(call.name(), "plus" | "minus")
-            && call.args.iter().all(|operand| operand.try_as_col().is_some() || !operand.any_column_refs())
+        if matches!((call.name(), operator), ("plus" | "minus", Operator::Eq))
+            && call.args.iter().any(|operand| operand.try_as_col().is_some())
             && !call.args.iter().all(Expr::any_column_refs));
-    !outer.any_column_refs() && (!own.contains_outer() || is_shifted)
+    is_equality(operator) && !outer.any_column_refs() && (!own.contains_outer() || is_shifted)
 }
 
 fn is_lateral(plan: &LogicalPlan) -> bool {

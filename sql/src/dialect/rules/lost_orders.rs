@@ -9,32 +9,28 @@
 //!     Sort: a (= b)               Union
 //! ```
 //!
-//! When it drops the sort of a few rows, it may also drop the merge that an operator above relies on
-//! in place of a shuffle. That operator gets its rows in one partition again.
+//! When it drops the sort of a few rows, it may also drop a merge that stands in for a shuffle. The
+//! operator above then gets its rows in one partition again.
 
 use std::sync::Arc;
 
 use datafusion::common::config::OptimizerOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::physical_optimizer::sanity_checker::check_plan_sanity;
+use datafusion::physical_plan::Partitioning::UnknownPartitioning;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::{Distribution, ExecutionPlanProperties, Partitioning};
+use datafusion::physical_plan::{Distribution, ExecutionPlanProperties};
 
-use crate::trees::{Plan, RewriteTree, Rewritten};
+use crate::trees::{Plan, RewriteTree, Rewritten, with_inputs};
 
 pub(crate) fn restore(plan: Plan) -> Rewritten<Plan> {
-    plan.rewrite_up(|plan| {
-        let plan = if has_lost_merge(&plan) {
-            let merge = |input| {
-                Ok(Transformed::yes(
-                    Arc::new(CoalescePartitionsExec::new(input)) as Plan,
-                ))
-            };
-            plan.rewrite_children(merge)?.data
-        } else {
-            plan
-        };
+    plan.rewrite_up(|mut plan| {
+        if has_lost_merge(&plan) {
+            let merged = |input| -> Plan { Arc::new(CoalescePartitionsExec::new(input)) };
+            let inputs = plan.children().into_iter().cloned().map(merged).collect();
+            plan = with_inputs(plan, inputs)?;
+        }
         let mut orders = plan.required_input_ordering().into_iter();
         let sorted = plan.rewrite_children(|input| {
             let Some(order) = orders.next().flatten() else {
@@ -54,15 +50,8 @@ pub(crate) fn restore(plan: Plan) -> Rewritten<Plan> {
 
 fn has_lost_merge(plan: &Plan) -> bool {
     let required = plan.input_distribution_requirements().into_per_child();
-    let is_divided_by_chance = required
-        .iter()
-        .zip(plan.children())
-        .any(|(required, input)| {
-            matches!(required, Distribution::KeyPartitioned(_))
-                && matches!(
-                    input.output_partitioning(),
-                    Partitioning::UnknownPartitioning(2..)
-                )
-        });
+    let mut inputs = plan.children().into_iter();
+    let is_divided_by_chance = matches!(required.first(), Some(Distribution::KeyPartitioned(_)))
+        && inputs.any(|input| matches!(input.output_partitioning(), UnknownPartitioning(2..)));
     is_divided_by_chance && check_plan_sanity(plan, &OptimizerOptions::default()).is_err()
 }

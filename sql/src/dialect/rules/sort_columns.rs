@@ -10,9 +10,9 @@
 use std::sync::Arc;
 
 use datafusion::common::tree_node::Transformed;
-use datafusion::logical_expr::{LogicalPlan, Projection, Sort};
+use datafusion::logical_expr::{LogicalPlan, Sort};
 
-use crate::trees::{RewritePlan, Rewritten};
+use crate::trees::{RewritePlan, Rewritten, project};
 
 /// Rewrites a plan before the analyzer does.
 pub(crate) fn order_by_name(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
@@ -24,9 +24,8 @@ pub(crate) fn order_by_name(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
         {
             let mut columns = needed.expr.clone();
             columns[selected.expr.len()..].sort_by_cached_key(ToString::to_string);
-            let needed = Projection::try_new(columns, needed.input.clone())?;
             selected.input = Arc::new(LogicalPlan::Sort(Sort {
-                input: Arc::new(LogicalPlan::Projection(needed)),
+                input: project(columns, needed.input.clone())?,
                 ..sort.clone()
             }));
             return Ok(Transformed::yes(plan));

@@ -8,7 +8,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::functions::string::expr_fn::replace;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection, SortExpr, cast, lit};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr, cast, lit};
 
 use super::expressions::Usage;
 use super::{Scope, TextUses};
@@ -126,8 +126,7 @@ fn one_notation(mut plan: LogicalPlan, uses: &TextUses) -> Result<LogicalPlan> {
                 }
             })
             .collect();
-        let projection = Projection::try_new(columns, Arc::clone(input))?;
-        *input = Arc::new(LogicalPlan::Projection(projection));
+        *input = project(columns, Arc::clone(input))?;
     }
     Ok(plan)
 }

@@ -116,6 +116,7 @@ impl Judges {
             None => "DuckDB is not asked",
         });
 
+        let mut first_run = None;
         if !self.always_stores
             && let Some(Ok(expected)) = &decided
             && has_rows(case, &plain, expected)
@@ -125,6 +126,8 @@ impl Judges {
                 verdict.confirm(tested);
                 return Ok(verdict);
             }
+            // The stored run may allow more work. Any other fault might not occur again.
+            first_run = Some(tested).filter(|run| !is_too_large(run));
         }
 
         let stored = runner.stored();
@@ -134,7 +137,8 @@ impl Judges {
         let answers = decided.iter().chain([&stored.answer, &plain.answer]);
         let expected = answers.flatten().next();
 
-        let tested = runner.tested(&case.settings, work_max(case, &[&stored, &plain]));
+        let work_max = work_max(case, &[&stored, &plain]);
+        let tested = first_run.unwrap_or_else(|| runner.tested(&case.settings, work_max));
         for (way, run) in [
             (Way::Tested, &tested),
             (Way::Plain, &plain),
