@@ -15,7 +15,10 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{JoinConstraint, JoinType, NullEquality, Result};
-use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection};
+use datafusion::logical_expr::{
+    Expr, Join, LogicalPlan, MaterializedCte, MaterializedCteId, MaterializedCtePlan,
+    MaterializedCteScan, Projection,
+};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
 
@@ -39,6 +42,29 @@ pub(crate) fn reset_with_inputs(plan: &Plan, inputs: Vec<Plan>) -> Result<Plan> 
 pub(crate) fn project(columns: Vec<Expr>, input: Arc<LogicalPlan>) -> Result<Arc<LogicalPlan>> {
     let projection = Projection::try_new(columns, input)?;
     Ok(Arc::new(LogicalPlan::Projection(projection)))
+}
+
+/// Replaces a plan by a scan of its rows. Returns a function that declares the table above a reader.
+pub(crate) fn materialize(
+    name: String,
+    plan: &mut Arc<LogicalPlan>,
+) -> impl FnOnce(Arc<LogicalPlan>) -> LogicalPlan + use<> {
+    let id = MaterializedCteId::next();
+    let scan = MaterializedCteScan {
+        id,
+        name: name.clone(),
+        schema: plan.schema().clone(),
+    };
+    let scan = LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan));
+    let cte = std::mem::replace(plan, Arc::new(scan));
+    move |continuation| {
+        LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(MaterializedCte {
+            id,
+            name,
+            cte,
+            continuation,
+        }))
+    }
 }
 
 /// Returns a join in which nulls equal nothing.

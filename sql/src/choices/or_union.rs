@@ -18,13 +18,12 @@ use datafusion::logical_expr::utils::{
     can_hash, conjunction, find_valid_equijoin_key_pair, split_binary, split_conjunction,
 };
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, Filter, Join, LogicalPlan, MaterializedCte, MaterializedCteId,
-    MaterializedCtePlan, MaterializedCteScan, Operator, Union, lit,
+    Expr, ExprSchemable, Filter, Join, LogicalPlan, MaterializedCtePlan, Operator, Union, lit,
 };
 
 use super::expressions::{may_fail, short_circuited};
 use super::{Chooser, Rule, label};
-use crate::trees::{RewritePlan, Rewritten, join_on, project};
+use crate::trees::{RewritePlan, Rewritten, join_on, materialize, project};
 
 /// Each branch reads both sides again, and may add two stages.
 const BRANCHES_MAX: usize = 8;
@@ -281,19 +280,8 @@ fn key_pair(condition: &Expr, join: &Join) -> Option<(Expr, Expr)> {
 
 fn split(join: &Join, branches: Vec<Branch>) -> Result<LogicalPlan> {
     let mut sides = [join.left.clone(), join.right.clone()];
-    let mut materialized = Vec::new();
-    for side in sides.iter_mut().filter(|side| !only_reads(side)) {
-        let (id, name) = (MaterializedCteId::next(), label(side));
-        let scan = MaterializedCteScan {
-            id,
-            name: name.clone(),
-            schema: side.schema().clone(),
-        };
-        let scan = Arc::new(LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(
-            scan,
-        )));
-        materialized.push((id, name, std::mem::replace(side, scan)));
-    }
+    let stored = sides.iter_mut().filter(|side| !only_reads(side));
+    let declarations = Vec::from_iter(stored.map(|side| materialize(label(side), side)));
 
     let mut inputs = SplitJoin { sides, branches }.union_inputs(join)?;
     let mut plan = if inputs.len() == 1 {
@@ -304,14 +292,8 @@ fn split(join: &Join, branches: Vec<Branch>) -> Result<LogicalPlan> {
             schema: join.schema.clone(),
         })
     };
-    for (id, name, cte) in materialized {
-        let continuation = Arc::new(plan);
-        plan = LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(MaterializedCte {
-            id,
-            name,
-            cte,
-            continuation,
-        }));
+    for declare in declarations {
+        plan = declare(Arc::new(plan));
     }
     Ok(plan)
 }

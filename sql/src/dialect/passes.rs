@@ -45,8 +45,8 @@ use super::rules::{
     correlated_in, day_shifts, decimals, distinct_keys, durations, extremes, group_keys,
     grouping_sets, guards, inherited_order, integers, join_keys, join_orders, joins, lateral,
     like_pieces, logarithms, lookups, lost_orders, mixed_orders, moving_frames, multisets, nan,
-    nested_order, operands, ordered_lists, random_keys, result_names, running, shifted_sums,
-    sort_columns, times, zeros,
+    nested_order, nested_totals, operands, ordered_lists, random_keys, result_names, running,
+    shifted_sums, sort_columns, times, zeros,
 };
 use super::syntax::names::Spellings;
 use super::syntax::rewrite::volatile::VolatileTables;
@@ -252,6 +252,8 @@ pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     add("one_zero", zeros::in_calls)?;
     // Keeps nulls out of a subquery whose condition repeats its `in`. `order.slt`
     add("correlated_in", correlated_in::keep_nulls_out)?;
+    // Lets the subquery of `in` group the rows that it has compared with a total. `inferences.slt`
+    add("nested_totals", nested_totals::hide)?;
 
     // The rules for whole operators run after DataFusion has coerced types.
     let add = |name, rule| session.add_analyzer_rule(hooks::logical(name, rule));

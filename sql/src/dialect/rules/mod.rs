@@ -24,6 +24,7 @@ pub(crate) mod moving_frames;
 pub(crate) mod multisets;
 pub(crate) mod nan;
 pub(crate) mod nested_order;
+pub(crate) mod nested_totals;
 pub(crate) mod operands;
 pub(crate) mod ordered_lists;
 pub(crate) mod random_keys;

@@ -17,7 +17,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use super::case::{Case, Settings};
-use super::runs::{Run, Runner, TOO_LARGE};
+use super::runs::{Optimizer, Run, Runner, TOO_LARGE};
 use crate::tests::ONE_TASK;
 use crate::tests::witness::{Answer, DuckDb};
 
@@ -108,7 +108,15 @@ impl Judges {
         if is_too_large(&plain) {
             return Ok(Verdict::too_large());
         }
-        let decided = self.ask_duckdb(case, &runner);
+        let mut decided = self.ask_duckdb(case, &runner, Optimizer::On);
+        // DuckDB's optimizer has faults too: it drops a limit above a cube of one row.
+        if let Some(Ok(expected)) = &decided
+            && plain.answer.is_ok()
+            && !has_rows(case, &plain, expected)
+            && let second @ Some(Ok(_)) = self.ask_duckdb(case, &runner, Optimizer::Off)
+        {
+            decided = second;
+        }
         let mut verdict = Verdict::default();
         verdict.events.push(match &decided {
             Some(Ok(_)) => "DuckDB answers",
@@ -178,7 +186,7 @@ impl Judges {
     /// needs for that.
     pub(super) fn repeat(&mut self, case: &Case, known: &Fault) -> Option<Fault> {
         let mut runner = Runner::new(case);
-        let decided = self.ask_duckdb(case, &runner);
+        let decided = self.ask_duckdb(case, &runner, Optimizer::On);
         let fault = match (&known.kind, &decided) {
             (FaultKind::WrongRows | FaultKind::Failure(_), Some(Ok(expected))) => {
                 let run = match known.way {
@@ -195,11 +203,16 @@ impl Judges {
         fault.filter(|fault| fault.kind == known.kind && fault.way == known.way)
     }
 
-    fn ask_duckdb(&mut self, case: &Case, runner: &Runner<'_>) -> Option<Answer> {
+    fn ask_duckdb(
+        &mut self,
+        case: &Case,
+        runner: &Runner<'_>,
+        optimizer: Optimizer,
+    ) -> Option<Answer> {
         if case.statement.has_feature("differs") {
             return None;
         }
-        Some(runner.in_duckdb(self.duckdb.as_mut()?))
+        Some(runner.in_duckdb(self.duckdb.as_mut()?, optimizer))
     }
 }
 
@@ -273,9 +286,15 @@ fn check_value_error(case: &Case, runner: &mut Runner<'_>, message: &str) -> Res
     };
     match runner.tested(&without_rules, u64::MAX).answer {
         // A join does not read its second side if the first has no rows.
-        Ok(rows) if !rows.is_empty() => Err(needless_error("it answers with all=off", message)),
+        Ok(rows) if has_values(&rows) => Err(needless_error("it answers with all=off", message)),
         Ok(_) | Err(_) => Ok(()),
     }
+}
+
+/// Returns false for no rows, and for what aggregates make of none.
+fn has_values(rows: &[String]) -> bool {
+    let mut values = rows.iter().flat_map(|row| row.split(' '));
+    values.any(|value| !["NULL", "0"].contains(&value))
 }
 
 fn needless_error(reason: &str, message: &str) -> Fault {

@@ -38,6 +38,13 @@ pub(super) struct Run {
     pub(super) stages: usize,
 }
 
+/// Whether DuckDB optimizes a query.
+#[derive(Clone, Copy)]
+pub(super) enum Optimizer {
+    On,
+    Off,
+}
+
 /// Has the tables of one case as files.
 pub(super) struct Runner<'c> {
     case: &'c Case,
@@ -180,12 +187,16 @@ impl<'c> Runner<'c> {
         }
     }
 
-    pub(super) fn in_duckdb(&self, duckdb: &mut DuckDb) -> Answer {
+    pub(super) fn in_duckdb(&self, duckdb: &mut DuckDb, optimizer: Optimizer) -> Answer {
         let tables = self.case.used_tables().into_iter();
         let tables: String = tables.map(|table| table.statements()).collect();
         let query = self.case.statement.script().text();
         let query = query.replace("create view", "create or replace view");
-        duckdb.run(&format!("{tables} {query}"))
+        let switch = match optimizer {
+            Optimizer::On => "enable",
+            Optimizer::Off => "disable",
+        };
+        duckdb.run(&format!("pragma {switch}_optimizer; {tables} {query}"))
     }
 
     pub(super) fn in_release(&self, binary: &Path, rules: &str) -> Answer {
