@@ -48,6 +48,14 @@ pub(crate) fn has_one_row(plan: &LogicalPlan) -> bool {
     }
 }
 
+/// Returns true for any expression that has a subquery of its own.
+pub(crate) fn is_subquery(expr: &Expr) -> bool {
+    matches!(
+        expr,
+        Expr::Exists(_) | Expr::InSubquery(_) | Expr::ScalarSubquery(_) | Expr::SetComparison(_)
+    )
+}
+
 /// Returns an expression for each column of a plan.
 pub(crate) fn columns(plan: &LogicalPlan) -> Vec<Expr> {
     plan.schema().iter().map(Expr::from).collect()

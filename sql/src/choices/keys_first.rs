@@ -27,7 +27,7 @@ use datafusion::optimizer::OptimizerRule;
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
 
 use super::{Chooser, Rule, label};
-use crate::inspect::{columns, has_expression};
+use crate::inspect::{columns, has_expression, is_subquery};
 use crate::source::Table;
 use crate::trees::{RewriteTree, Rewritten, join_on};
 
@@ -225,14 +225,7 @@ impl Rewriter<'_> {
 }
 
 fn must_run_once(expr: &Expr) -> bool {
-    expr.is_volatile_node()
-        || matches!(
-            expr,
-            Expr::Exists(_)
-                | Expr::InSubquery(_)
-                | Expr::ScalarSubquery(_)
-                | Expr::SetComparison(_)
-        )
+    expr.is_volatile_node() || is_subquery(expr)
 }
 
 fn has_exact_values(key: &Expr, plan: &LogicalPlan) -> bool {
@@ -241,10 +234,10 @@ fn has_exact_values(key: &Expr, plan: &LogicalPlan) -> bool {
 }
 
 fn row_bytes(plan: &LogicalPlan) -> u64 {
-    plan.schema()
-        .fields()
-        .iter()
-        .map(|field| field.data_type().primitive_width().unwrap_or(VALUE_BYTES) as u64)
+    let fields = plan.schema().fields().iter();
+    let widths = fields.map(|field| field.data_type().primitive_width());
+    widths
+        .map(|width| width.unwrap_or(VALUE_BYTES) as u64)
         .sum()
 }
 

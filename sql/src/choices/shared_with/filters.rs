@@ -9,6 +9,7 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use crate::choices::expressions::computes_failing_column;
+use crate::inspect::is_subquery;
 
 /// The positions of a plan's columns that a condition above it compares with constants.
 pub(super) type FilteredColumns = BTreeSet<usize>;
@@ -16,15 +17,8 @@ pub(super) type FilteredColumns = BTreeSet<usize>;
 /// Returns the column of a condition that depends on nothing else.
 pub(super) fn only_column(condition: &Expr) -> Option<&Column> {
     let reads_more = condition.exists(|part| {
-        Ok(part.is_volatile_node()
-            || matches!(
-                part,
-                Expr::Exists(_)
-                    | Expr::InSubquery(_)
-                    | Expr::ScalarSubquery(_)
-                    | Expr::SetComparison(_)
-                    | Expr::OuterReferenceColumn(..)
-            ))
+        let is_outer = matches!(part, Expr::OuterReferenceColumn(..));
+        Ok(is_outer || part.is_volatile_node() || is_subquery(part))
     });
     let columns = condition.column_refs();
     if columns.len() > 1 || reads_more.unwrap_or(true) {

@@ -38,27 +38,3 @@ pub(crate) fn make_unique(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     let projection = Projection::try_new(columns, plan.into())?;
     Ok(Transformed::yes(LogicalPlan::Projection(projection)))
 }
-
-#[cfg(test)]
-mod tests {
-    use datafusion::prelude::{SessionConfig, SessionContext};
-    use futures_util::FutureExt;
-
-    use super::*;
-
-    #[test]
-    fn datafusion_still_refuses_two_texts_of_one_name() {
-        let mut config = SessionConfig::new();
-        config.options_mut().optimizer.expand_views_at_output = true;
-        let state = SessionContext::new_with_config(config).state();
-        let query = "with t as (select 'a'::text x) select a.x, b.x from t a, t b";
-        let plan = state
-            .create_logical_plan(query)
-            .now_or_never()
-            .unwrap()
-            .unwrap();
-
-        assert!(state.optimize(&plan).is_err(), "delete this rule");
-        state.optimize(&make_unique(plan).unwrap().data).unwrap();
-    }
-}

@@ -182,6 +182,7 @@ fn check_datafusion(record: &Record) -> Result<(), String> {
 async fn datafusion_alone(query: &str) -> Result<Vec<String>> {
     let config = SessionConfig::new()
         .with_target_partitions(1)
+        .set_bool("datafusion.optimizer.expand_views_at_output", true)
         .set_bool("datafusion.sql_parser.parse_float_as_decimal", true);
     let session = SessionContext::new_with_config(config);
     for name in ["t.csv", "u.csv"] {
