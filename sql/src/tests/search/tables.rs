@@ -1,5 +1,6 @@
 //! Draws small tables, and writes them for Vivat and for DuckDB. Vivat's own writers have no part.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -173,6 +174,13 @@ impl Table {
         for position in 1..rows.len() {
             if dice.chance(10) {
                 rows[position] = rows[position - 1].clone();
+            }
+        }
+        // If the key determines the text, a join on the key can drop all texts of one kind.
+        if dice.chance(30) {
+            let mut texts = BTreeMap::new();
+            for row in &mut rows {
+                row[2] = *texts.entry(row[0]).or_insert(row[2]);
             }
         }
         // Statistics exclude more of a sorted table.
