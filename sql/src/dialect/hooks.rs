@@ -6,7 +6,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::FunctionRewrite;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::optimizer::{AnalyzerRule, OptimizerConfig, OptimizerRule};
+use datafusion::optimizer::{AnalyzerRule, ApplyOrder, OptimizerConfig, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 
 use crate::trees::{Plan, Rewritten};
@@ -78,5 +78,30 @@ impl PhysicalOptimizerRule for Hook<RewritePhysical> {
 
     fn schema_check(&self) -> bool {
         true
+    }
+}
+
+/// One of DataFusion's rules, which leaves the operators that it `skips` to another rewrite.
+#[derive(Debug)]
+pub(super) struct Guarded {
+    pub(super) rule: Arc<dyn OptimizerRule + Send + Sync>,
+    pub(super) skips: fn(&LogicalPlan) -> Result<bool>,
+    pub(super) instead: RewriteLogical,
+}
+
+impl OptimizerRule for Guarded {
+    fn name(&self) -> &str {
+        self.rule.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.rule.apply_order()
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Rewritten<LogicalPlan> {
+        if (self.skips)(&plan)? {
+            return (self.instead)(plan);
+        }
+        self.rule.rewrite(plan, config)
     }
 }

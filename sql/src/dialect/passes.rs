@@ -39,13 +39,14 @@ use datafusion::sql::sqlparser::tokenizer::Location;
 use futures_util::FutureExt;
 
 use super::growth::{fences, filters, formulas, pins, repeats};
+use super::hooks::Guarded;
 use super::rules::relations::Relations;
 use super::rules::unique_keys::{self, forget_keys};
 use super::rules::{
-    correlated_in, day_shifts, decimals, distinct_keys, durations, extremes, group_keys,
-    grouping_sets, guards, inherited_order, integers, join_keys, join_orders, joins, lateral,
-    like_pieces, logarithms, lookups, lost_orders, mixed_orders, moving_frames, multisets, nan,
-    nested_order, nested_totals, operands, ordered_lists, random_keys, result_names, running,
+    constant_filters, correlated_in, day_shifts, decimals, distinct_keys, durations, extremes,
+    group_keys, grouping_sets, guards, inherited_order, integers, join_keys, join_orders, joins,
+    lateral, like_pieces, logarithms, lookups, lost_orders, mixed_orders, moving_frames, multisets,
+    nan, nested_order, nested_totals, operands, ordered_lists, random_keys, result_names, running,
     shifted_sums, sort_columns, times, zeros,
 };
 use super::syntax::names::Spellings;
@@ -305,14 +306,6 @@ pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         if rule.name() == EliminateJoin::new().name() {
             continue;
         }
-        // Reaches a lateral subquery within another. `inferences.slt`
-        if rule.name() == "decorrelate_lateral_join" {
-            rules.push(hooks::logical(
-                "decorrelate_lateral_join",
-                lateral::decorrelate,
-            ));
-            continue;
-        }
         // Keeps rules from dropping keys of sorts and groups. `inferences.slt`
         if unique_keys::READERS.contains(&rule.name()) {
             rules.push(hooks::logical("forget_keys", forget_keys));
@@ -326,8 +319,25 @@ pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         if moves_filters {
             rules.push(hooks::logical("restore_watches", restore_watches));
         }
-        // Keeps two more rules from looking through fences. `growth.rs`
-        rules.push(fences::guard(rule));
+        rules.push(match rule.name() {
+            // Keeps them from looking through fences. `growth.rs`
+            "eliminate_outer_join" | "push_down_limit" => Arc::new(Guarded {
+                rule,
+                skips: fences::is_above_fence,
+                instead: fences::limit_sort,
+            }),
+            // Keeps a false condition from making a count of 0. `inferences.slt`
+            "push_down_filter" => Arc::new(Guarded {
+                rule,
+                skips: |plan| Ok(constant_filters::must_stay(plan)),
+                instead: |plan| Ok(Transformed::no(plan)),
+            }),
+            // Reaches a lateral subquery within another. `inferences.slt`
+            "decorrelate_lateral_join" => {
+                hooks::logical("decorrelate_lateral_join", lateral::decorrelate)
+            }
+            _ => rule,
+        });
         if is_simplifier {
             rules.push(hooks::logical("disguise_watches", disguise_watches));
         }

@@ -56,6 +56,8 @@ pub(super) struct ColumnEstimate {
     pub(super) distinct_max: f64,
     /// The range that filters have left.
     pub(super) narrowed: Option<Range>,
+    /// The share of rows that has passed the equalities and lists over this column alone.
+    pub(super) listed_share: f64,
 }
 
 impl ColumnEstimate {
@@ -68,6 +70,7 @@ impl ColumnEstimate {
             }),
             distinct_max: f64::INFINITY,
             narrowed: None,
+            listed_share: 1.0,
         }
     }
 

@@ -33,12 +33,34 @@ impl Estimate {
     fn narrow_all(&mut self, condition: &Expr) -> f64 {
         let mut share = 1.0;
         for part in split_conjunction(condition) {
-            share *= self
+            let own = self
                 .narrow(part)
                 .unwrap_or_else(|| self.share_of_part(part))
                 .clamp(0.0, 1.0);
+            self.note_list(part, own);
+            share *= own;
         }
         share
+    }
+
+    /// From `a = 1 and b = 2 or a = 3 and b = 4`, DataFusion derives `a = 1 or a = 3` for one side
+    /// of a join. Half of that side then has `a = 1`, however rare it is in the table.
+    fn note_list(&mut self, part: &Expr, share: f64) {
+        let is_list = matches!(
+            part,
+            Expr::InList(_)
+                | Expr::BinaryExpr(BinaryExpr {
+                    op: Operator::Or | Operator::Eq,
+                    ..
+                })
+        );
+        if is_list
+            && share > 0.0
+            && let [column] = Vec::from_iter(part.column_refs())[..]
+            && let Some(column) = self.column_mut(&Expr::Column(column.clone()))
+        {
+            column.listed_share *= share;
+        }
     }
 
     /// Applies an inequality with a constant to the range of its column, and returns its share.
@@ -100,8 +122,9 @@ impl Estimate {
         let has_range = value
             .get_type(&self.schema)
             .is_ok_and(|data_type| data_type.is_primitive());
+        let listed_share = self.column(value).listed_share;
         if !has_range && let Some(share) = self.sampled_share(part) {
-            return share;
+            return share / listed_share;
         }
         let distinct = items
             .iter()
@@ -109,7 +132,7 @@ impl Estimate {
             .fold(self.distinct(value), |most, item| {
                 most.max(self.distinct(item))
             });
-        let share = items.len() as f64 / distinct as f64;
+        let share = items.len() as f64 / distinct as f64 / listed_share;
         if is_negated {
             (1.0 - share).max(UNKNOWN_SHARE)
         } else {

@@ -257,7 +257,14 @@ impl<'g> CostModel<'g> {
         for (class, own) in &self.distinct[table] {
             if let Some(others) = joined.distinct.get(class) {
                 link = Link::Key;
-                rows /= own.max(*others);
+                // The few days that are left of a long calendar may all be among those with sales.
+                let has_repeats = self.rows[table] as f64 > 2.0 * own;
+                let others = if has_repeats {
+                    others.min(joined.rows)
+                } else {
+                    *others
+                };
+                rows /= own.max(others);
             }
         }
         let correlation = self.correlations[table]

@@ -17,6 +17,8 @@ pub(super) struct Copies {
     pub(super) picks_among_ties: bool,
     /// How many readers have a filter that the optimizer would move to the scans of their copy.
     pub(super) filtered: usize,
+    /// How many have such a filter, or keys that would reach those scans.
+    pub(super) selective: usize,
     pub(super) count: usize,
     /// Some reader's condition may drop the rows for which a column of its copy would fail.
     pub(super) may_be_guarded: bool,
@@ -26,6 +28,7 @@ pub(super) struct Copies {
 #[derive(Default)]
 struct Selection {
     by_constants: FilteredColumns,
+    by_keys: FilteredColumns,
     /// All that any condition names. The optimizer derives further filters from such conditions.
     tested: FilteredColumns,
 }
@@ -218,6 +221,7 @@ impl Search {
         for input in &inputs {
             let mut below = Selection {
                 by_constants: filters::passed_on(plan, &selection.by_constants, input),
+                by_keys: filters::passed_on(plan, &selection.by_keys, input),
                 tested: filters::passed_on(plan, &selection.tested, input),
             };
             below.tested.extend(filters::tested(plan, input));
@@ -231,6 +235,7 @@ impl Search {
         }
         plan.apply_subqueries(|subquery| {
             let below = Selection {
+                by_keys: filters::looked_up(plan, subquery),
                 tested: FilteredColumns::from([0]),
                 ..Selection::default()
             };
@@ -245,6 +250,7 @@ impl Search {
 
     fn add(&mut self, plan: &LogicalPlan, name: &str, subtree: &Subtree, selection: &Selection) {
         let is_filtered = filters::reach_scan(plan, &selection.by_constants);
+        let is_selective = is_filtered || filters::reach_scan(plan, &selection.by_keys);
         // One use in a recursive term stands for those of all rounds.
         let count = if self.recursive_names.is_empty() {
             1
@@ -252,6 +258,7 @@ impl Search {
             2
         };
         let filtered = if is_filtered { count } else { 0 };
+        let selective = if is_selective { count } else { 0 };
         let may_be_guarded = filters::reach_failing_column(plan, &selection.tested);
         let known = self.by_size.entry(subtree.operators).or_default();
         match known.iter_mut().find(|copies| copies.plan == *plan) {
@@ -259,12 +266,14 @@ impl Search {
                 copies.count += count;
                 copies.may_be_guarded |= may_be_guarded;
                 copies.filtered += filtered;
+                copies.selective += selective;
             }
             None => known.push(Copies {
                 plan: plan.clone(),
                 name: name.to_owned(),
                 picks_among_ties: subtree.picks_among_ties,
                 filtered,
+                selective,
                 count,
                 may_be_guarded,
             }),

@@ -50,6 +50,25 @@ pub(super) fn tested(plan: &LogicalPlan, input: &LogicalPlan) -> FilteredColumns
     positions(plan.expressions().iter().flat_map(Expr::column_refs), input)
 }
 
+/// Returns the column of a subquery, if the operator looks up only filtered rows in it, as in
+/// `where day = 1 and id in (subquery)`. The keys of those rows may filter the subquery's scans.
+pub(super) fn looked_up(plan: &LogicalPlan, subquery: &LogicalPlan) -> FilteredColumns {
+    let (LogicalPlan::Filter(filter), LogicalPlan::Subquery(subquery)) = (plan, subquery) else {
+        return FilteredColumns::new();
+    };
+    let is_looked_up = split_conjunction(&filter.predicate)
+        .into_iter()
+        .any(|part| match part {
+            Expr::InSubquery(test) => !test.negated && test.subquery == *subquery,
+            _ => false,
+        });
+    if is_looked_up && !own(plan, &filter.input).is_empty() {
+        FilteredColumns::from([0])
+    } else {
+        FilteredColumns::new()
+    }
+}
+
 /// Returns the columns of an input to which the operator passes the filters of its output.
 pub(super) fn passed_on(
     plan: &LogicalPlan,

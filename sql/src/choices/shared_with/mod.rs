@@ -86,10 +86,29 @@ fn saves_work(copies: &Copies, chooser: &Chooser, optimize: Optimize<'_>) -> boo
         return false;
     }
     // Only the optimizer finds the keys of joins, which an estimate needs.
+    let reduces = |plan: &LogicalPlan| {
+        optimize(plan.clone())
+            .is_ok_and(|plan| chooser.estimate(&plan).rows() <= read_rows / REDUCTION_MIN)
+    };
+    // Many groups cost far more than their scan, and each copy makes only those of its reader.
+    if copies.selective == copies.count
+        && let Some(groups) = top_aggregate(&copies.plan)
+    {
+        return reduces(groups);
+    }
     is_grouped(&copies.plan)
-        || matches!(copies.plan, LogicalPlan::SubqueryAlias(_))
-            && optimize(copies.plan.clone())
-                .is_ok_and(|plan| chooser.estimate(&plan).rows() <= read_rows / REDUCTION_MIN)
+        || matches!(copies.plan, LogicalPlan::SubqueryAlias(_)) && reduces(&copies.plan)
+}
+
+/// Returns the first aggregate, unless a join or a union is above it.
+fn top_aggregate(plan: &LogicalPlan) -> Option<&LogicalPlan> {
+    if matches!(plan, LogicalPlan::Aggregate(_)) {
+        return Some(plan);
+    }
+    match plan.inputs()[..] {
+        [input] => top_aggregate(input),
+        _ => None,
+    }
 }
 
 fn read_rows(plan: &LogicalPlan, chooser: &Chooser) -> u64 {

@@ -18,9 +18,6 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::{
     Aggregate, Expr, FetchType, LogicalPlan, Projection, SkipType, Volatility, ident,
 };
-use datafusion::optimizer::eliminate_outer_join::EliminateOuterJoin;
-use datafusion::optimizer::push_down_limit::PushDownLimit;
-use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use super::{HEIGHT_MAX, INLINED_NODES_MAX, operands, weight};
 use crate::choices::expressions::has_failing_column;
@@ -126,54 +123,23 @@ pub(super) fn without_fences(item: &Expr) -> Result<Expr> {
     Ok(plain?.data)
 }
 
-type Rule = Arc<dyn OptimizerRule + Send + Sync>;
-
-/// Two rules carry a filter or a sort key through all projections in search of a join, also through
-/// volatile ones. This lets them skip the filters and sorts that would pass a fence.
-pub(in crate::dialect) fn guard(rule: Rule) -> Rule {
-    if rule.name() == EliminateOuterJoin::new().name() || rule.name() == PushDownLimit::new().name()
+/// Tells a sort how many rows are wanted, where DataFusion's rule for limits must not run.
+pub(in crate::dialect) fn limit_sort(mut plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    if let LogicalPlan::Limit(limit) = &mut plan
+        && let SkipType::Literal(skipped) = limit.get_skip_type()?
+        && let FetchType::Literal(Some(fetched)) = limit.get_fetch_type()?
+        && let LogicalPlan::Sort(sort) = Arc::make_mut(&mut limit.input)
+        && sort.fetch.is_none()
     {
-        Arc::new(Guarded(rule))
-    } else {
-        rule
+        sort.fetch = Some(skipped.saturating_add(fetched));
+        return Ok(Transformed::yes(plan));
     }
+    Ok(Transformed::no(plan))
 }
 
-#[derive(Debug)]
-struct Guarded(Rule);
-
-impl OptimizerRule for Guarded {
-    fn name(&self) -> &str {
-        self.0.name()
-    }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        self.0.apply_order()
-    }
-
-    fn rewrite(
-        &self,
-        mut plan: LogicalPlan,
-        config: &dyn OptimizerConfig,
-    ) -> Rewritten<LogicalPlan> {
-        if !is_above_fence(&plan)? {
-            return self.0.rewrite(plan, config);
-        }
-        // A sort must still learn how many rows are wanted.
-        if let LogicalPlan::Limit(limit) = &mut plan
-            && let SkipType::Literal(skipped) = limit.get_skip_type()?
-            && let FetchType::Literal(Some(fetched)) = limit.get_fetch_type()?
-            && let LogicalPlan::Sort(sort) = Arc::make_mut(&mut limit.input)
-            && sort.fetch.is_none()
-        {
-            sort.fetch = Some(skipped.saturating_add(fetched));
-            return Ok(Transformed::yes(plan));
-        }
-        Ok(Transformed::no(plan))
-    }
-}
-
-fn is_above_fence(plan: &LogicalPlan) -> Result<bool> {
+/// Returns true for a filter or a sort whose expressions would pass a fence. Two rules carry those
+/// through all projections in search of a join, also through volatile ones.
+pub(in crate::dialect) fn is_above_fence(plan: &LogicalPlan) -> Result<bool> {
     match plan {
         LogicalPlan::Filter(filter) => is_fenced(&filter.input),
         LogicalPlan::Sort(sort) => is_fenced(&sort.input),

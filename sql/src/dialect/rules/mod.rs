@@ -1,5 +1,6 @@
 //! Our rules for DataFusion's analyzer and optimizers. `passes.rs` has their order.
 
+pub(crate) mod constant_filters;
 pub(crate) mod correlated_in;
 pub(crate) mod day_shifts;
 pub(crate) mod decimals;

@@ -109,7 +109,10 @@ const COLUMNS: [Column; 8] = [
     },
 ];
 const FLAT_COLUMNS: usize = 6;
-const ROWS_MAX: [u64; 14] = [0, 3, 3, 8, 8, 8, 16, 16, 16, 16, 30, 30, 30, 150];
+/// Tiny tables are rare, because they leave most queries without rows.
+const ROWS_MAX: [u64; 20] = [
+    0, 3, 3, 8, 8, 8, 16, 16, 16, 16, 16, 16, 24, 24, 24, 24, 30, 30, 30, 150,
+];
 const CROWDED_ROWS_MAX: u64 = 300;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
