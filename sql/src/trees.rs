@@ -44,7 +44,7 @@ pub(crate) fn project(columns: Vec<Expr>, input: Arc<LogicalPlan>) -> Result<Arc
     Ok(Arc::new(LogicalPlan::Projection(projection)))
 }
 
-/// Replaces a plan by a scan of its rows. Returns a function that declares the table above a reader.
+/// Replaces a plan by a scan of its rows. The result declares that table above a reader.
 pub(crate) fn materialize(
     name: String,
     plan: &mut Arc<LogicalPlan>,

@@ -1,7 +1,7 @@
 //! Keeps a condition without columns above an aggregate that has a row even for no input.
 //!
-//! DataFusion moves it below, so `from (select 'a' tag, count(*) from t) where tag = 'b'` would give
-//! a row with the count 0.
+//! DataFusion moves it below, so `from (select 'a' tag, count(*) from t) where tag = 'b'` would
+//! give a row with the count 0.
 
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
