@@ -137,7 +137,10 @@ pub(super) fn may_fail(plan: &Plan) -> bool {
             !(cast.cast_type().is_string() || is_of_number && is_wide)
         } else {
             expr.downcast_ref::<ScalarFunctionExpr>()
-                .is_some_and(|call| !is_decimal_operator(call.fun()) && call.name() != LIKE_PIECES)
+                .is_some_and(|call| {
+                    !is_decimal_operator(call.fun())
+                        && ![LIKE_PIECES, "nanvl"].contains(&call.name())
+                })
         })
     };
     let ended = plan.apply_expressions(&mut |expr| {
