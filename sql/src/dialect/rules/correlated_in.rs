@@ -23,7 +23,8 @@ pub(crate) fn keep_nulls_out(mut expr: Expr, _: &DFSchema) -> Rewritten<Expr> {
     let Ok(Some(selected)) = test.subquery.subquery.head_output_expr() else {
         return Ok(Transformed::no(expr));
     };
-    let (tested, selected) = (Expr::clone(&test.expr), selected.unalias());
+    let tested = Expr::clone(&test.expr);
+    let selected = selected.unalias();
     let repetitions = [tested.clone().eq(selected.clone()), selected.eq(tested)];
 
     let rewritten = LogicalPlan::clone(&test.subquery.subquery).rewrite_up(|plan| match &plan {

@@ -29,7 +29,8 @@ pub(crate) fn guard_divisions(plan: LogicalPlan, state: &SessionState) -> Rewrit
         return Ok(Transformed::no(plan));
     }
     plan.rewrite_up_with_subqueries(|plan| {
-        let (schema, names) = (&merge_schema(&plan.inputs()), NamePreserver::new(&plan));
+        let schema = &merge_schema(&plan.inputs());
+        let names = NamePreserver::new(&plan);
         let scope = Scope { schema, state };
         plan.rewrite_expressions(|expr| {
             let name = names.save(&expr);

@@ -189,7 +189,7 @@ impl Ordered {
     /// Adds a last key that keeps tied rows as they come. Without it, `first` and `last` could give
     /// the same row, and the items of `unnest` would lose their order.
     fn with_arrival(mut self, operators: usize) -> Result<Option<Self>> {
-        let name = format!("vivat:tie {} {}", operators, self.keys.len());
+        let name = format!("vivat:tie {operators} {}", self.keys.len());
         let mut columns = columns(&self.plan);
         columns.push(Arrival::call().alias(&name));
         self.keys

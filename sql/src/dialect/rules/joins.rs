@@ -69,7 +69,10 @@ pub(crate) fn hash_instead(plan: Plan, tuning: Tuning) -> Rewritten<Plan> {
 
 fn needs_shuffle(plan: &Plan, join: &HashJoinExec, tuning: Tuning) -> bool {
     let partitions = join.right().output_partitioning().partition_count();
-    match sides(plan).filter(|_| partitions > 1 && !join.null_aware) {
+    if partitions <= 1 || join.null_aware {
+        return false;
+    }
+    match sides(plan) {
         Some(Sides::Together) => true,
         Some(Sides::Broadcast) => estimated_rows(join.left())
             .zip(estimated_rows(join.right()))

@@ -47,7 +47,8 @@ pub(crate) fn in_calls(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
 /// Rewrites all else, after the operands have got one type.
 pub(crate) fn in_operators(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     plan.rewrite_up_with_subqueries(|plan| {
-        let (schema, names) = (&merge_schema(&plan.inputs()), NamePreserver::new(&plan));
+        let schema = &merge_schema(&plan.inputs());
+        let names = NamePreserver::new(&plan);
         let compared = plan.rewrite_expressions(|expr| {
             let name = names.save(&expr);
             let rewritten = expr.rewrite_up(|part| {

@@ -26,7 +26,11 @@ pub(crate) fn in_calls(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
     let has_changed = match &mut expr {
         Expr::WindowFunction(call) => {
             let call = &mut call.params;
-            let distinct = call.args.first_mut().filter(|_| call.distinct);
+            let distinct = if call.distinct {
+                call.args.first_mut()
+            } else {
+                None
+            };
             // The last key counts too, because it tells which rows are peers.
             let order = call.order_by.iter_mut().map(|key| &mut key.expr);
             let keys = call.partition_by.iter_mut().chain(order);
