@@ -16,16 +16,16 @@ use datafusion::arrow::compute::{self, take};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, resources_err};
-use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::utils::{AggregateOrderSensitivity, grouping_set_to_exprlist};
+use datafusion::logical_expr::function::AccumulatorArgs;
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, Expr, ExprSchemable, GroupsAccumulator,
-    LogicalPlan, ReversedUDAF, Signature, cast,
+    Accumulator, AggregateUDF, EmitTo, Expr, ExprSchemable, GroupsAccumulator, LogicalPlan, cast,
 };
 use datafusion::physical_plan::aggregates::group_values::{GroupValues, new_group_values};
 use datafusion::physical_plan::aggregates::order::GroupClustering;
 
 use super::{Chooser, Rule, label};
+use crate::functions::adapters::Accumulators;
 use crate::probe::threshold;
 use crate::trees::{RewritePlan, Rewritten};
 
@@ -88,53 +88,25 @@ fn replace_call(call: &mut Expr, input: &DFSchema) -> Result<bool> {
     {
         return Ok(false);
     }
-    count.func = Arc::new(CountPairs(count.func.clone()).into());
+    count.func = CountPairs.wrap(&count.func);
     Ok(true)
 }
 
 /// DataFusion's `count`, with another accumulator for groups.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct CountPairs(Arc<AggregateUDF>);
+struct CountPairs;
 
-impl AggregateUDFImpl for CountPairs {
-    fn name(&self) -> &str {
-        self.0.name()
+impl Accumulators for CountPairs {
+    fn for_one(original: &AggregateUDF, call: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        original.accumulator(call)
     }
 
-    fn signature(&self) -> &Signature {
-        self.0.signature()
-    }
-
-    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
-        self.0.return_type(given)
-    }
-
-    fn is_nullable(&self) -> bool {
-        false
-    }
-
-    fn state_fields(&self, call: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
-        self.0.state_fields(call)
-    }
-
-    fn reverse_expr(&self) -> ReversedUDAF {
-        ReversedUDAF::Identical
-    }
-
-    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
-        self.0.order_sensitivity()
-    }
-
-    fn accumulator(&self, call: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
-        self.0.accumulator(call)
-    }
-
-    fn groups_accumulator_supported(&self, _: AccumulatorArgs<'_>) -> bool {
+    fn supports_groups(_: &AggregateUDF, _: AccumulatorArgs<'_>) -> bool {
         true
     }
 
-    fn create_groups_accumulator(
-        &self,
+    fn for_groups(
+        _: &AggregateUDF,
         call: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn GroupsAccumulator>> {
         let item = Field::new_list_field(call.expr_fields[0].data_type().clone(), true);

@@ -249,7 +249,7 @@ pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     add("plain_dollars", keep_dollars)?;
     // Gives all computed NaNs the same bits, so that they compare alike. `corrections.slt`
     add("one_nan", nan::in_formulas)?;
-    // Makes 0 and -0 one value in windows and aggregates. `order.slt`
+    // Makes 0 and -0 one value in windows, aggregates and `case`. `order.slt`
     add("one_zero", zeros::in_calls)?;
     // Keeps nulls out of a subquery whose condition repeats its `in`. `order.slt`
     add("correlated_in", correlated_in::keep_nulls_out)?;

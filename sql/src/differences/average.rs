@@ -2,63 +2,30 @@
 //!
 //! A rewrite to `sum(x) / count(x)` would be shorter, but would change the plans of subqueries.
 
-use std::sync::Arc;
-
 use datafusion::arrow::array::{ArrayRef, BooleanArray};
-use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::utils::AggregateOrderSensitivity;
-use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature,
-};
+use datafusion::logical_expr::function::AccumulatorArgs;
+use datafusion::logical_expr::{Accumulator, AggregateUDF, EmitTo, GroupsAccumulator};
 
 use super::kinds::Difference::DecimalAverage;
 use super::values::is_average_cut;
+use crate::functions::adapters::Accumulators;
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub(super) struct WatchedAverage(pub(super) Arc<AggregateUDF>);
+pub(super) struct WatchedAverage;
 
-impl AggregateUDFImpl for WatchedAverage {
-    fn name(&self) -> &str {
-        self.0.name()
+impl Accumulators for WatchedAverage {
+    fn for_one(original: &AggregateUDF, call: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        Ok(Box::new(OneGroup(original.accumulator(call)?)))
     }
 
-    fn signature(&self) -> &Signature {
-        self.0.signature()
-    }
-
-    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
-        self.0.return_type(given)
-    }
-
-    fn state_fields(&self, call: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
-        self.0.state_fields(call)
-    }
-
-    fn reverse_expr(&self) -> ReversedUDAF {
-        ReversedUDAF::Identical
-    }
-
-    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
-        self.0.order_sensitivity()
-    }
-
-    fn accumulator(&self, call: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(OneGroup(self.0.accumulator(call)?)))
-    }
-
-    fn groups_accumulator_supported(&self, call: AccumulatorArgs<'_>) -> bool {
-        self.0.groups_accumulator_supported(call)
-    }
-
-    fn create_groups_accumulator(
-        &self,
+    fn for_groups(
+        original: &AggregateUDF,
         call: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn GroupsAccumulator>> {
         Ok(Box::new(Groups {
-            open: self.0.create_groups_accumulator(call.clone())?,
-            finished: self.0.create_groups_accumulator(call)?,
+            open: original.create_groups_accumulator(call.clone())?,
+            finished: original.create_groups_accumulator(call)?,
         }))
     }
 }

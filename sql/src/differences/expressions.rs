@@ -26,6 +26,7 @@ use super::average::WatchedAverage;
 use super::kinds::Difference;
 use super::suspects::Suspects;
 use super::values;
+use crate::functions::adapters::Accumulators;
 use crate::functions::intervals::GUESSED_DAYS;
 use crate::functions::markers::WHOLE;
 use crate::functions::self_sorting::sorts_itself;
@@ -210,7 +211,7 @@ impl Watcher<'_> {
             && self.suspects.contains(Difference::DecimalAverage)
             && self.type_of(argument).is_decimal()
         {
-            *function = Arc::new(WatchedAverage(function.clone()).into());
+            *function = WatchedAverage.wrap(function);
         }
     }
 

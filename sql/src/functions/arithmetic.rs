@@ -18,11 +18,26 @@ use datafusion::common::{Result, internal_err};
 use datafusion::logical_expr::{ColumnarValue, Operator, ScalarFunctionArgs};
 use datafusion::physical_expr_common::datum::apply;
 
+use super::adapters::Computation;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Arithmetic {
     Plus,
     Minus,
     Times,
+}
+
+impl Computation for Arithmetic {
+    /// The call must have the type that Arrow gives its result.
+    fn compute(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let [left, right] = &call.args[..] else {
+            return internal_err!("{self:?} takes two operands");
+        };
+        apply(left, right, |left, right| {
+            self.if_small([left, right], call.return_type())
+                .map_or_else(|| self.by_arrow([left, right]), Ok)
+        })
+    }
 }
 
 impl Arithmetic {
@@ -33,17 +48,6 @@ impl Arithmetic {
             Operator::Multiply => Some(Self::Times),
             _ => None,
         }
-    }
-
-    /// Computes a call, which must have the type that Arrow gives its result.
-    pub(crate) fn invoke(self, call: &ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let [left, right] = &call.args[..] else {
-            return internal_err!("{self:?} takes two operands");
-        };
-        apply(left, right, |left, right| {
-            self.if_small([left, right], call.return_type())
-                .map_or_else(|| self.by_arrow([left, right]), Ok)
-        })
     }
 
     fn by_arrow(self, [left, right]: [&dyn Datum; 2]) -> Result<ArrayRef, ArrowError> {

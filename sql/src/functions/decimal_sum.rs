@@ -1,53 +1,26 @@
 //! A `sum` of 128-bit decimals that fails where DataFusion's wraps around.
-//!
-//! It has the name, the type and the state of DataFusion's, so rules treat both alike.
 
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, Decimal128Array};
-use datafusion::arrow::datatypes::{DataType, Decimal128Type, FieldRef, i256};
+use datafusion::arrow::datatypes::{DataType, Decimal128Type, i256};
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::{DataFusionError, Result, ScalarValue};
-use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::utils::AggregateOrderSensitivity;
-use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature,
-};
+use datafusion::logical_expr::function::AccumulatorArgs;
+use datafusion::logical_expr::{Accumulator, AggregateUDF, EmitTo, GroupsAccumulator};
 use datafusion::physical_expr::NullState;
+
+use super::adapters::Accumulators;
 
 /// With up to this many digits, an overflow takes more than 17 billion of the greatest values.
 pub(crate) const UNCHECKED_DIGITS_MAX: u8 = 28;
 
 /// Wraps DataFusion's `sum`, in a call without `distinct`.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub(crate) struct DecimalSum(pub(crate) Arc<AggregateUDF>);
+pub(crate) struct DecimalSum;
 
-impl AggregateUDFImpl for DecimalSum {
-    fn name(&self) -> &str {
-        self.0.name()
-    }
-
-    fn signature(&self) -> &Signature {
-        self.0.signature()
-    }
-
-    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
-        self.0.return_type(given)
-    }
-
-    fn state_fields(&self, call: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
-        self.0.state_fields(call)
-    }
-
-    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
-        AggregateOrderSensitivity::Insensitive
-    }
-
-    fn reverse_expr(&self) -> ReversedUDAF {
-        ReversedUDAF::Identical
-    }
-
-    fn accumulator(&self, call: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+impl Accumulators for DecimalSum {
+    fn for_one(_: &AggregateUDF, call: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
         Ok(Box::new(Total {
             sum: i256::ZERO,
             count: 0,
@@ -55,19 +28,19 @@ impl AggregateUDFImpl for DecimalSum {
         }))
     }
 
-    fn groups_accumulator_supported(&self, _: AccumulatorArgs<'_>) -> bool {
+    fn supports_groups(_: &AggregateUDF, _: AccumulatorArgs<'_>) -> bool {
         true
     }
 
-    fn create_groups_accumulator(
-        &self,
+    fn for_groups(
+        original: &AggregateUDF,
         call: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn GroupsAccumulator>> {
         Ok(Box::new(GroupTotals {
             sums: Vec::new(),
             nulls: NullState::new(),
             data_type: call.return_type().clone(),
-            unchecked: self.0.create_groups_accumulator(call)?,
+            unchecked: original.create_groups_accumulator(call)?,
         }))
     }
 }

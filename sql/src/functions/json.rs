@@ -7,13 +7,13 @@ use datafusion::arrow::array::{ArrayRef, BooleanArray, Int64Array, StringArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue, exec_datafusion_err};
 use datafusion::logical_expr::{
-    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature,
-    Volatility,
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, Signature, TypeSignature, Volatility,
 };
 use serde_json::value::RawValue;
 use vivat_engine::json_object::{elements, members, text};
 use vivat_shared::shown::shown;
 
+use super::adapters::Computation;
 use super::{LastParsed, texts_of};
 use crate::types::texts::{as_json, texts};
 
@@ -27,62 +27,25 @@ enum Operation {
 }
 
 pub(super) fn functions() -> [ScalarUDF; 5] {
+    use DataType::{Boolean, Int64, Utf8};
     [
-        ("json_extract", Operation::Extract, 2..=2, DataType::Utf8),
-        (
-            "json_extract_string",
-            Operation::ExtractString,
-            2..=2,
-            DataType::Utf8,
-        ),
-        (
-            "json_array_length",
-            Operation::ArrayLength,
-            1..=2,
-            DataType::Int64,
-        ),
-        ("json_valid", Operation::Valid, 1..=1, DataType::Boolean),
-        ("to_json", Operation::Encode, 1..=1, DataType::Utf8),
+        ("json_extract", Operation::Extract, 2..=2, Utf8),
+        ("json_extract_string", Operation::ExtractString, 2..=2, Utf8),
+        ("json_array_length", Operation::ArrayLength, 1..=2, Int64),
+        ("json_valid", Operation::Valid, 1..=1, Boolean),
+        ("to_json", Operation::Encode, 1..=1, Utf8),
     ]
     .map(|(name, operation, arguments, result)| {
-        let signature = Signature::one_of(
-            arguments.map(TypeSignature::Any).collect(),
-            Volatility::Immutable,
-        );
-        JsonFunction {
-            name,
-            operation,
-            signature,
-            result,
-        }
-        .into()
+        let counts = arguments.map(TypeSignature::Any).collect();
+        let signature = Signature::one_of(counts, Volatility::Immutable);
+        operation.into_function(name, signature, result)
     })
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct JsonFunction {
-    name: &'static str,
-    operation: Operation,
-    signature: Signature,
-    result: DataType,
-}
-
-impl ScalarUDFImpl for JsonFunction {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(self.result.clone())
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+impl Computation for Operation {
+    fn compute(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let values = call.args[0].to_array(call.number_rows)?;
-        let result: ArrayRef = match self.operation {
+        let result: ArrayRef = match self {
             Operation::Extract => Arc::new(StringArray::from(at_paths(&values, &call, |json| {
                 Some(minified(json))
             })?)),

@@ -1,6 +1,7 @@
 //! The functions that DataFusion lacks, and that no expression over its own can replace. They have
 //! DuckDB's meaning. `dialect/syntax/rewrite/macros.rs` has all that an expression can.
 
+pub(crate) mod adapters;
 pub(crate) mod arithmetic;
 pub(crate) mod decimal_sum;
 pub(crate) mod frequencies;

@@ -8,20 +8,14 @@ use std::sync::Arc;
 use datafusion::arrow::array::{
     ArrayRef, ArrowNativeTypeOp, ArrowPrimitiveType, AsArray, BooleanArray, PrimitiveArray,
 };
-use datafusion::arrow::datatypes::{
-    DataType, Decimal128Type, FieldRef, Float32Type, Float64Type, i256,
-};
+use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, i256};
 use datafusion::common::{Result, ScalarValue, exec_err};
 use datafusion::functions_aggregate::median::median_udaf;
 use datafusion::functions_aggregate::percentile_cont::percentile_cont_udaf;
-use datafusion::logical_expr::function::{
-    AccumulatorArgs, AggregateFunctionSimplification, StateFieldsArgs,
-};
-use datafusion::logical_expr::utils::AggregateOrderSensitivity;
-use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, Documentation, EmitTo, GroupsAccumulator,
-    Signature,
-};
+use datafusion::logical_expr::function::AccumulatorArgs;
+use datafusion::logical_expr::{Accumulator, AggregateUDF, EmitTo, GroupsAccumulator};
+
+use super::adapters::Accumulators;
 
 /// Shares are typed with few places, so most weights are whole millionths.
 const MILLION: f64 = 1e6;
@@ -30,51 +24,15 @@ const WEIGHT_PARTS: i128 = 10_i128.pow(15);
 
 /// Returns the functions that replace DataFusion's of the same names.
 pub(crate) fn functions() -> [Arc<AggregateUDF>; 2] {
-    [percentile_cont_udaf(), median_udaf()].map(|function| Arc::new(Quantile(function).into()))
+    [percentile_cont_udaf(), median_udaf()].map(|function| Quantile.wrap(&function))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Quantile(Arc<AggregateUDF>);
+struct Quantile;
 
-impl AggregateUDFImpl for Quantile {
-    fn name(&self) -> &str {
-        self.0.name()
-    }
-
-    fn aliases(&self) -> &[String] {
-        self.0.aliases()
-    }
-
-    fn documentation(&self) -> Option<&Documentation> {
-        self.0.documentation()
-    }
-
-    fn signature(&self) -> &Signature {
-        self.0.signature()
-    }
-
-    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
-        self.0.return_type(given)
-    }
-
-    fn state_fields(&self, call: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
-        self.0.state_fields(call)
-    }
-
-    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
-        self.0.order_sensitivity()
-    }
-
-    fn simplify(&self) -> Option<AggregateFunctionSimplification> {
-        self.0.simplify()
-    }
-
-    fn supports_within_group_clause(&self) -> bool {
-        self.0.supports_within_group_clause()
-    }
-
-    fn accumulator(&self, call: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
-        let collector = self.0.accumulator(call.clone())?;
+impl Accumulators for Quantile {
+    fn for_one(original: &AggregateUDF, call: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        let collector = original.accumulator(call.clone())?;
         Ok(match Selector::new(&call) {
             Some(selector) => Box::new(OneGroup {
                 collector,
@@ -86,15 +44,11 @@ impl AggregateUDFImpl for Quantile {
         })
     }
 
-    fn groups_accumulator_supported(&self, call: AccumulatorArgs<'_>) -> bool {
-        self.0.groups_accumulator_supported(call)
-    }
-
-    fn create_groups_accumulator(
-        &self,
+    fn for_groups(
+        original: &AggregateUDF,
         call: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn GroupsAccumulator>> {
-        let collector = self.0.create_groups_accumulator(call.clone())?;
+        let collector = original.create_groups_accumulator(call.clone())?;
         Ok(match Selector::new(&call) {
             Some(selector) => Box::new(Groups {
                 collector,

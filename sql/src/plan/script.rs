@@ -6,8 +6,10 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{Field, Fields, Schema};
 use datafusion::arrow::temporal_conversions::timestamp_us_to_datetime;
 use datafusion::common::{DataFusionError, Result, TableReference};
+use datafusion::datasource::ViewTable;
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::context::SQLOptions;
+use datafusion::logical_expr::{DdlStatement, LogicalPlan};
 use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast::{self, DescribeAlias};
 use serde::{Deserialize, Serialize};
@@ -16,6 +18,7 @@ use vivat_shared::reading::Reading;
 use vivat_shared::table_output::Operation;
 
 use crate::choices::{Chooser, Samples, Switches};
+use crate::dialect::coercion::coerce;
 use crate::dialect::passes::{self, ScriptPasses};
 use crate::dialect::syntax::names::{Spellings, names_files};
 use crate::dialect::syntax::{self, Parsed, SqlError};
@@ -264,8 +267,10 @@ impl Script {
                 .with_allow_ddl(is_view)
                 .with_allow_dml(false);
             allowed.with_allow_statements(false).verify_plan(&plan)?;
-            if is_view {
-                session.execute_logical_plan(plan).await?;
+            if let LogicalPlan::Ddl(DdlStatement::CreateView(view)) = plan {
+                // DataFusion would coerce the view by its own rules, before any of our passes.
+                let query = coerce(Arc::unwrap_or_clone(view.input))?;
+                session.register_table(view.name, Arc::new(ViewTable::new(query, None)))?;
                 continue;
             }
             let names = spellings.of_result(&parsed.typed, plan.schema().fields());

@@ -62,6 +62,7 @@ pub(crate) fn share_tables(
         let chosen = copies::find(&plan)?.into_iter().find(|copies| {
             copies.picks_among_ties
                 || chooser.is_on(Rule::SharedWith)
+                    && !is_guarded(copies)
                     && chooser.accepts(Rule::SharedWith, saves_work(copies, chooser, optimize))
         });
         let Some(copies) = chosen else {
@@ -74,15 +75,16 @@ pub(crate) fn share_tables(
     }
 }
 
-fn saves_work(copies: &Copies, chooser: &Chooser, optimize: Optimize<'_>) -> bool {
+/// Returns true if a shared table could fail in rows that a reader's copy would never compute.
+fn is_guarded(copies: &Copies) -> bool {
     // One reader without a filter needs all rows anyway. But it may not need a column that fails
     // in the rows that another reader drops.
-    let is_guarded = copies.filtered > 0 && has_failing_column(&copies.plan);
-    if copies.filtered == copies.count || is_guarded || copies.may_be_guarded {
-        return false;
-    }
+    copies.may_be_guarded || copies.filtered > 0 && has_failing_column(&copies.plan)
+}
+
+fn saves_work(copies: &Copies, chooser: &Chooser, optimize: Optimize<'_>) -> bool {
     let read_rows = read_rows(&copies.plan, chooser);
-    if read_rows < READ_ROWS_MIN {
+    if copies.filtered == copies.count || read_rows < READ_ROWS_MIN {
         return false;
     }
     // Only the optimizer finds the keys of joins, which an estimate needs.

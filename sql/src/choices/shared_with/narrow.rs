@@ -25,26 +25,24 @@ use crate::trees::{RewritePlan, Rewritten};
 /// Rewrites an optimized plan. Inner tables come first, because they may read the outer ones.
 pub(crate) fn narrow_tables(plan: LogicalPlan, state: &SessionState) -> Rewritten<LogicalPlan> {
     plan.rewrite_up_with_subqueries(|mut plan| {
-        let has_changed = match &mut plan {
+        let LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table)) = &mut plan else {
+            return Ok(Transformed::no(plan));
+        };
+        let has_changed = match table.scans()?.len() {
             // The tables that it reads may then have no reader either.
-            LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table))
-                if table.scans()?.is_empty() =>
-            {
-                return Ok(Transformed::yes(LogicalPlan::clone(&table.continuation)));
-            }
-            LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table)) => narrow(table, state)?,
-            _ => false,
+            0 => return Ok(Transformed::yes(LogicalPlan::clone(&table.continuation))),
+            scans => narrow(table, scans, state)?,
         };
         Ok(Transformed::new_transformed(plan, has_changed))
     })
 }
 
 /// Returns true if it has changed the table.
-fn narrow(table: &mut MaterializedCte, state: &SessionState) -> Result<bool> {
+fn narrow(table: &mut MaterializedCte, scans: usize, state: &SessionState) -> Result<bool> {
     let mut readers = Vec::new();
     add_readers(&table.continuation, table.id, &mut readers)?;
     // The counts differ if the table is declared once more below, or if a reader was missed.
-    if readers.len() != table.scans()?.len() {
+    if readers.len() != scans {
         return Ok(false);
     }
 

@@ -15,6 +15,7 @@ use datafusion::logical_expr::{
     ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
+use crate::functions::adapters::Computation;
 use crate::functions::arithmetic::Arithmetic;
 use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
@@ -103,6 +104,6 @@ impl ScalarUDFImpl for DecimalOperator {
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        self.operator.invoke(&call)
+        self.operator.compute(call)
     }
 }

@@ -23,10 +23,11 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::ptr_eq::PtrEq;
 use datafusion::logical_expr::{
     Aggregate, ColumnarValue, Distinct, DistinctOn, Expr, LogicalPlan, MaterializedCte,
-    MaterializedCtePlan, MaterializedCteScan, Projection, ScalarFunctionArgs, ScalarUDF,
-    ScalarUDFImpl, Signature, Sort, SortExpr, Volatility, Window, WindowFrameUnits,
+    MaterializedCtePlan, MaterializedCteScan, Projection, ScalarFunctionArgs, Signature, Sort,
+    SortExpr, Volatility, Window, WindowFrameUnits,
 };
 
+use crate::functions::adapters::Computation;
 use crate::inspect::{BY_POSITION, columns, depends_on_order, has_expression};
 use crate::trees::{RewritePlan, RewriteTree, Rewritten, project};
 
@@ -306,34 +307,20 @@ fn add_keys(columns: &mut Vec<Expr>, order: &[SortExpr], operator: usize) -> Vec
 /// Gives the rows of each task rising numbers. Between tasks, the numbers mean nothing.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Arrival {
-    signature: Signature,
     next: PtrEq<Arc<AtomicU64>>,
 }
 
 impl Arrival {
     fn call() -> Expr {
-        let function = Self {
-            signature: Signature::nullary(Volatility::Volatile),
-            next: Arc::new(AtomicU64::new(0)).into(),
-        };
-        ScalarUDF::from(function).call(Vec::new())
+        let next = Arc::new(AtomicU64::new(0)).into();
+        let signature = Signature::nullary(Volatility::Volatile);
+        let function = Self { next }.into_function("arrival", signature, DataType::UInt64);
+        function.call(Vec::new())
     }
 }
 
-impl ScalarUDFImpl for Arrival {
-    fn name(&self) -> &str {
-        "arrival"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(DataType::UInt64)
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+impl Computation for Arrival {
+    fn compute(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let rows = call.number_rows as u64;
         let first = self.next.fetch_add(rows, Ordering::Relaxed);
         Ok(ColumnarValue::Array(Arc::new(

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DECIMAL256_MAX_PRECISION, DataType};
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{
-    Aggregate, AggregateUDF, Between, BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan,
-    Projection, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, Window,
-    WindowFunctionDefinition, binary_expr, cast, lit,
+    Aggregate, AggregateUDF, Between, BinaryExpr, Expr, ExprSchemable, LogicalPlan, Projection,
+    Signature, Volatility, Window, WindowFunctionDefinition, binary_expr, cast, lit,
 };
 
+use crate::functions::adapters::{Accumulators, Computation};
 use crate::functions::arithmetic::Arithmetic;
 use crate::functions::decimal_sum::{DecimalSum, UNCHECKED_DIGITS_MAX};
 use crate::trees::{RewritePlan, Rewritten};
@@ -55,10 +55,13 @@ pub(crate) fn check_arithmetic(sum: Expr, schema: &DFSchema) -> Rewritten<Expr> 
 }
 
 fn checked_call(operator: Arithmetic, operands: [Expr; 2], result: DataType) -> Expr {
-    let checked = ScalarUDF::from(Checked {
-        operator,
-        signature: Signature::exact(vec![result; 2], Volatility::Immutable),
-    });
+    let name = match operator {
+        Arithmetic::Plus => "plus",
+        Arithmetic::Minus => "minus",
+        Arithmetic::Times => "times",
+    };
+    let signature = Signature::exact(vec![result.clone(); 2], Volatility::Immutable);
+    let checked = operator.into_function(name, signature, result);
     checked.call(operands.into())
 }
 
@@ -92,34 +95,6 @@ fn opposite(integer: &Expr) -> Option<Expr> {
             _ => None,
         },
         _ => None,
-    }
-}
-
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Checked {
-    operator: Arithmetic,
-    signature: Signature,
-}
-
-impl ScalarUDFImpl for Checked {
-    fn name(&self) -> &str {
-        match self.operator {
-            Arithmetic::Plus => "plus",
-            Arithmetic::Minus => "minus",
-            Arithmetic::Times => "times",
-        }
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, operands: &[DataType]) -> Result<DataType> {
-        Ok(operands.first().cloned().unwrap_or(DataType::Int64))
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        self.operator.invoke(&call)
     }
 }
 
@@ -208,7 +183,7 @@ pub(crate) fn check_decimal_sums(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
                 && !is_distinct
                 && may_wrap(function, digits)
             {
-                *function = Arc::new(AggregateUDF::from(DecimalSum(function.clone())));
+                *function = DecimalSum.wrap(function);
                 has_changed = true;
             }
         }

@@ -216,7 +216,7 @@ fn compute_keys(
                 .for_each(|key| added.take(key));
         }
     }
-    if added.values.is_empty() || has_one_row(&filter.input) {
+    if added.values.is_empty() {
         return Ok(Transformed::no(LogicalPlan::Filter(filter)));
     }
 

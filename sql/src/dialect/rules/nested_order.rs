@@ -22,11 +22,11 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     ColumnarValue, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, Projection,
-    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility,
+    ScalarFunctionArgs, Signature, SortExpr, Volatility,
 };
 
-use crate::inspect::BY_POSITION;
-use crate::inspect::columns;
+use crate::functions::adapters::Computation;
+use crate::inspect::{BY_POSITION, columns};
 use crate::trees::{RewritePlan, RewriteTree, Rewritten, project};
 
 /// Rewrites the orders of calls, before their frames get types.
@@ -199,44 +199,21 @@ enum Conversion {
 
 impl Conversion {
     fn apply(self, operand: &mut Expr) {
-        let function = OrderKey {
-            conversion: self,
-            signature: Signature::any(1, Volatility::Immutable),
+        let (name, result) = match &self {
+            Self::ToKey => ("order_key", DataType::LargeBinary),
+            Self::FromKey(data_type) => ("from_order_key", data_type.clone()),
         };
-        *operand = ScalarUDF::from(function).call(vec![std::mem::take(operand)]);
+        let function = self.into_function(name, Signature::any(1, Volatility::Immutable), result);
+        *operand = function.call(vec![std::mem::take(operand)]);
     }
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct OrderKey {
-    conversion: Conversion,
-    signature: Signature,
-}
-
-impl ScalarUDFImpl for OrderKey {
-    fn name(&self) -> &str {
-        match self.conversion {
-            Conversion::ToKey => "order_key",
-            Conversion::FromKey(_) => "from_order_key",
-        }
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(match &self.conversion {
-            Conversion::ToKey => DataType::LargeBinary,
-            Conversion::FromKey(data_type) => data_type.clone(),
-        })
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+impl Computation for Conversion {
+    fn compute(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let given = call.args[0].to_array(call.number_rows)?;
-        Ok(ColumnarValue::Array(match &self.conversion {
-            Conversion::ToKey => to_keys(&given)?,
-            Conversion::FromKey(data_type) => from_keys(given.as_binary(), data_type)?,
+        Ok(ColumnarValue::Array(match self {
+            Self::ToKey => to_keys(&given)?,
+            Self::FromKey(data_type) => from_keys(given.as_binary(), data_type)?,
         }))
     }
 }

@@ -1,4 +1,5 @@
-//! Makes 0 and -0 one value where Arrow goes by their bits: in sorts and in distinct aggregates.
+//! Makes 0 and -0 one value where Arrow goes by their bits: in sorts, in distinct aggregates, and
+//! in `case f when 0`.
 //!
 //! ```text
 //! order by f, id      =>   order by f + 0, id
@@ -42,6 +43,13 @@ pub(crate) fn in_calls(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
             add_zero(keys.chain(call.params.args.first_mut()), schema)?
         }
         Expr::AggregateFunction(call) => add_zero(all_but_last(&mut call.params.order_by), schema)?,
+        Expr::Case(case) if case.expr.is_some() => {
+            let values = case
+                .when_then_expr
+                .iter_mut()
+                .map(|(value, _)| &mut **value);
+            add_zero(values.chain(case.expr.as_deref_mut()), schema)?
+        }
         _ => false,
     };
     Ok(Transformed::new_transformed(expr, has_changed))

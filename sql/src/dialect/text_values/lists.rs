@@ -9,17 +9,16 @@ use datafusion::arrow::compute::{SortOptions, cast, take};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::common::cast::{as_list_array, as_string_array};
-use datafusion::common::utils::take_function_args;
 use datafusion::functions::core::expr_fn::nullif;
 use datafusion::functions_nested::expr_fn::array_to_string;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SortExpr,
-    Volatility, lit,
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, Signature, SortExpr, Volatility, lit,
 };
 
 use super::Scope;
 use super::expressions::text_literal;
+use crate::functions::adapters::Computation;
 use crate::source::{Conversion, TextTag};
 
 /// Functions whose result has items of their first argument.
@@ -105,16 +104,23 @@ enum Action {
 struct ByValue {
     conversion: Conversion,
     action: Action,
-    signature: Signature,
 }
 
 impl ByValue {
     fn function(conversion: Conversion, action: Action) -> ScalarUDF {
-        ScalarUDF::from(Self {
-            conversion,
-            action,
-            signature: Signature::any(1, Volatility::Immutable),
-        })
+        // DataFusion takes two calls with the same name and arguments for one column.
+        let name = match action {
+            Action::Convert => "item_values",
+            Action::Sort(options) => match (options.descending, options.nulls_first) {
+                (false, true) => "sort_by_value",
+                (false, false) => "sort_by_value_nulls_last",
+                (true, true) => "sort_by_value_desc",
+                (true, false) => "sort_by_value_desc_nulls_last",
+            },
+        };
+        let by_value = Self { conversion, action };
+        let result = DataType::new_list(by_value.item_type(), true);
+        by_value.into_function(name, Signature::any(1, Volatility::Immutable), result)
     }
 
     fn item_type(&self) -> DataType {
@@ -146,31 +152,9 @@ impl ByValue {
     }
 }
 
-impl ScalarUDFImpl for ByValue {
-    /// DataFusion takes two calls with the same name and arguments for one column.
-    fn name(&self) -> &str {
-        match self.action {
-            Action::Convert => "item_values",
-            Action::Sort(options) => match (options.descending, options.nulls_first) {
-                (false, true) => "sort_by_value",
-                (false, false) => "sort_by_value_nulls_last",
-                (true, true) => "sort_by_value_desc",
-                (true, false) => "sort_by_value_desc_nulls_last",
-            },
-        }
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(DataType::new_list(self.item_type(), true))
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let [lists] = take_function_args(self.name(), call.args)?;
-        let lists = lists.into_array(call.number_rows)?;
+impl Computation for ByValue {
+    fn compute(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let lists = call.args[0].to_array(call.number_rows)?;
         let lists = as_list_array(&lists)?;
         Ok(ColumnarValue::Array(Arc::new(ListArray::try_new(
             Arc::new(Field::new_list_field(self.item_type(), true)),

@@ -13,18 +13,27 @@ pub(super) struct Counts {
     pub(super) events: BTreeMap<&'static str, u64>,
     /// The plans that each pass has changed.
     pub(super) passes: BTreeMap<String, u64>,
+    /// The work and the seed of the cheapest plan that each pass has changed.
+    cheapest: BTreeMap<String, (u64, u64)>,
     alternatives: BTreeSet<&'static Alternative>,
     /// Each kind of query, with a kind that has stood right inside it.
     pairs: BTreeSet<(&'static str, &'static str)>,
 }
 
 impl Counts {
-    pub(super) fn add(&mut self, case: &Case, verdict: Verdict) {
+    pub(super) fn add(&mut self, seed: u64, case: &Case, verdict: Verdict) {
         for event in verdict.events {
             *self.events.entry(event).or_default() += 1;
         }
         if let Some(run) = verdict.confirmed {
             for (pass, has_changed) in run.passes {
+                if has_changed {
+                    let cheapest = self
+                        .cheapest
+                        .entry(pass.clone())
+                        .or_insert((run.work, seed));
+                    *cheapest = (run.work, seed).min(*cheapest);
+                }
                 *self.passes.entry(pass).or_default() += u64::from(has_changed);
             }
             self.add_forms(&case.statement, None);
@@ -70,7 +79,10 @@ impl fmt::Display for Counts {
         }
         writeln!(f, "The plans that each pass has changed:")?;
         for (pass, count) in &self.passes {
-            writeln!(f, "{count:>7} {pass}")?;
+            match self.cheapest.get(pass) {
+                Some((_, seed)) => writeln!(f, "{count:>7} {pass}, as in seed {seed}")?,
+                None => writeln!(f, "{count:>7} {pass}")?,
+            }
         }
         let missing = self.missing_forms().len();
         write!(f, "{missing} forms or pairs of them have not occurred")

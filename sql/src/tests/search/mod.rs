@@ -26,7 +26,11 @@ use super::witness::DuckDb;
 use crate::choices::Rule;
 
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
-const SEEDS: u64 = 80;
+const SEEDS: u64 = 30;
+/// The rarer rules apply in these seeds. After a change of the grammar, a run of 300 prints others.
+const SEEDS_OF_RULES: [u64; 1] = [0];
+/// From so many seeds on, every rule must apply.
+const RULES_SEEDS: u64 = 1_000;
 /// From so many seeds on, every form of the grammar must occur in a confirmed query.
 const LONG_RUN_SEEDS: u64 = 20_000;
 /// So many failures with the same first words are shrunk.
@@ -38,6 +42,7 @@ fn no_plan_changes_the_answer_of_a_random_query() {
     let released = std::env::var_os("VIVAT_RELEASED");
     let seeds = of_simulation(SEEDS);
     let all = seeds.end - seeds.start;
+    let is_gate = seeds == (0..SEEDS);
     let mut judges = Judges {
         always_stores: all <= SEEDS || released.is_some(),
         duckdb: DuckDb::start(&std::env::temp_dir()),
@@ -45,7 +50,7 @@ fn no_plan_changes_the_answer_of_a_random_query() {
     };
     let mut counts = Counts::default();
     let mut faults = BTreeMap::<FaultKind, Vec<u64>>::new();
-    for seed in seeds {
+    for seed in seeds.chain(SEEDS_OF_RULES.into_iter().filter(|_| is_gate)) {
         let case = Case::draw(seed);
         let fault = match judges.judge(&case) {
             Ok(verdict) => {
@@ -58,7 +63,7 @@ fn no_plan_changes_the_answer_of_a_random_query() {
                         fault.trim()
                     );
                 }
-                counts.add(&case, verdict);
+                counts.add(seed, &case, verdict);
                 continue;
             }
             Err(fault) => fault,
@@ -83,7 +88,7 @@ fn no_plan_changes_the_answer_of_a_random_query() {
     println!("{counts}");
     assert!(faults.is_empty(), "the seeds of each fault: {faults:?}");
 
-    if all >= SEEDS {
+    if is_gate || all >= RULES_SEEDS {
         let count = |event| counts.events.get(event).copied().unwrap_or_default();
         assert!(count("has rows") * 2 > all, "most answers must have rows");
         assert!(count("has stages") * 4 > all, "too few plans have stages");

@@ -109,7 +109,10 @@ pub(super) fn name_sort_keys(select: &mut Select, order_by: &OrderBy) {
 fn tell_aggregates_apart(select: &mut Select) {
     let mut variants: HashMap<String, Vec<Expr>> = HashMap::new();
     let mut mark = |expr: &mut Expr| {
-        if !calls::is_aggregate(expr) {
+        // Of the calls over a window, these take a filter.
+        let takes_filter = matches!(expr, Expr::Function(call)
+            if ["avg", "count", "max", "min", "sum"].contains(&&*build::function_name(call)));
+        if !takes_filter && !calls::is_aggregate(expr) {
             return;
         }
         let known = variants.entry(derived_name(expr)).or_default();
@@ -124,6 +127,7 @@ fn tell_aggregates_apart(select: &mut Select) {
     };
     walk::for_each_expr(&mut select.projection, &mut mark);
     walk::for_each_expr(&mut select.having, &mut mark);
+    walk::for_each_expr(&mut select.qualify, &mut mark);
 }
 
 /// In `select sum(x) as x from (...) having sum(x) > 1`, DataFusion takes the last `x` for the item
