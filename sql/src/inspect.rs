@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::arrow::compute::DatePart;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinType, Result};
-use datafusion::logical_expr::{Expr, LogicalPlan, WindowFrameUnits};
+use datafusion::logical_expr::{Expr, FetchType, Limit, LogicalPlan, SkipType, WindowFrameUnits};
 use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext};
 
 use crate::functions::PIN;
@@ -46,6 +46,18 @@ pub(crate) fn has_one_row(plan: &LogicalPlan) -> bool {
         | LogicalPlan::Window(_) => inputs_have_one(),
         _ => false,
     }
+}
+
+/// Returns how many rows of its input a limit needs, with those that it skips.
+pub(crate) fn needed_rows(limit: &Limit) -> Option<usize> {
+    let (Ok(SkipType::Literal(skipped)), Ok(FetchType::Literal(Some(fetched)))) =
+        (limit.get_skip_type(), limit.get_fetch_type())
+    else {
+        return None;
+    };
+    // A plan states its limits as signed numbers.
+    let rows = skipped.checked_add(fetched)?;
+    i64::try_from(rows).is_ok().then_some(rows)
 }
 
 /// Returns true for any expression that has a subquery of its own.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{JoinConstraint, JoinType, NullEquality, Result};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     Expr, Join, LogicalPlan, MaterializedCte, MaterializedCteId, MaterializedCtePlan,
     MaterializedCteScan, Projection,
@@ -139,6 +140,9 @@ pub(crate) trait RewritePlan: Sized {
 
     /// Rewrites the outermost expressions of this one operator.
     fn rewrite_expressions(self, rewrite: impl FnMut(Expr) -> Rewritten<Expr>) -> Rewritten<Self>;
+
+    /// Rewrites all parts of those expressions, operands first. Each column keeps its name.
+    fn rewrite_parts(self, rewrite: impl FnMut(Expr) -> Rewritten<Expr>) -> Rewritten<Self>;
 }
 
 impl RewritePlan for LogicalPlan {
@@ -154,6 +158,19 @@ impl RewritePlan for LogicalPlan {
         mut rewrite: impl FnMut(Expr) -> Rewritten<Expr>,
     ) -> Rewritten<Self> {
         self.map_expressions(erased(&mut rewrite))
+    }
+
+    fn rewrite_parts(self, mut rewrite: impl FnMut(Expr) -> Rewritten<Expr>) -> Rewritten<Self> {
+        let names = NamePreserver::new(&self);
+        let mut rewrite_column = |whole: Expr| {
+            let name = names.save(&whole);
+            let rewritten = whole.rewrite_up(&mut rewrite)?;
+            Ok(rewritten.update_data(|whole| name.restore(whole)))
+        };
+        self.rewrite_expressions(|expr| match expr {
+            Expr::GroupingSet(_) => expr.rewrite_children(&mut rewrite_column),
+            other => rewrite_column(other),
+        })
     }
 }
 

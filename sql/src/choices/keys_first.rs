@@ -16,18 +16,17 @@
 use std::sync::Arc;
 
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{Column, JoinType, NullEquality, Result};
+use datafusion::common::{JoinType, NullEquality, Result};
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, FetchType, Join, LogicalPlan, LogicalPlanBuilder, Projection, SkipType,
-    ident,
+    Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, Projection, ident,
 };
 use datafusion::optimizer::OptimizerRule;
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
 
 use super::{Chooser, Rule, label};
-use crate::inspect::{columns, has_expression, is_subquery};
+use crate::inspect::{columns, has_expression, is_subquery, needed_rows};
 use crate::source::Table;
 use crate::trees::{RewriteTree, Rewritten, join_on};
 
@@ -70,18 +69,11 @@ pub(crate) fn narrow_limited_joins(
 
 /// Returns how many rows a limit needs, with those that it skips, and its input.
 fn taken_rows(plan: &LogicalPlan) -> Option<(usize, &Arc<LogicalPlan>)> {
-    let (rows, input) = match plan {
-        LogicalPlan::Sort(sort) => (sort.fetch?, &sort.input),
-        LogicalPlan::Limit(limit) => match (limit.get_skip_type(), limit.get_fetch_type()) {
-            (Ok(SkipType::Literal(skipped)), Ok(FetchType::Literal(Some(fetched)))) => {
-                (skipped.checked_add(fetched)?, &limit.input)
-            }
-            _ => return None,
-        },
-        _ => return None,
-    };
-    // A plan states its limits as signed numbers.
-    i64::try_from(rows).is_ok().then_some((rows, input))
+    match plan {
+        LogicalPlan::Sort(sort) => Some((sort.fetch?, &sort.input)),
+        LogicalPlan::Limit(limit) => Some((needed_rows(limit)?, &limit.input)),
+        _ => None,
+    }
 }
 
 struct Rewriter<'r> {
@@ -203,7 +195,7 @@ impl Rewriter<'_> {
                 .iter()
                 .zip(plan.schema().iter())
                 .filter(|(source, _)| equal.contains(source))
-                .map(|(_, column)| Expr::Column(Column::from(column)))
+                .map(|(_, column)| Expr::from(column))
                 .collect();
         }
         keys

@@ -47,7 +47,7 @@ use super::rules::{
     group_keys, grouping_sets, guards, inherited_order, integers, join_keys, join_orders, joins,
     lateral, like_pieces, logarithms, lookups, lost_orders, mixed_orders, moving_frames, multisets,
     nan, nested_order, nested_totals, operands, ordered_lists, random_keys, result_names, running,
-    shifted_sums, sort_columns, times, zeros,
+    shifted_sums, sort_columns, times, totals, zeros,
 };
 use super::syntax::names::Spellings;
 use super::syntax::rewrite::volatile::VolatileTables;
@@ -253,6 +253,8 @@ pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     add("one_zero", zeros::in_calls)?;
     // Keeps nulls out of a subquery whose condition repeats its `in`. `order.slt`
     add("correlated_in", correlated_in::keep_nulls_out)?;
+    // Keeps a count from becoming 0 where its `having` fails for the outer row. `lookups.slt`
+    add("totals", totals::in_expressions)?;
     // Lets the subquery of `in` group the rows that it has compared with a total. `inferences.slt`
     add("nested_totals", nested_totals::hide)?;
 
@@ -263,6 +265,8 @@ pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     add("least_sort_keys", distinct_keys::take_least);
     // Runs `from t, unnest(tags)`, of which DataFusion cannot make a join. `corrections.slt`
     add("inline_lateral", lateral::inline);
+    // Drops the rows that fail the `having` of a lateral subquery. `lookups.slt`
+    add("totals", totals::in_joins);
     // Gives correlated subqueries the shape of which DataFusion makes a join. `lookups.slt`
     add("aggregate_lookups", lookups::add_aggregates);
     // Lets `except all` and `intersect all` count equal rows. `corrections.slt`

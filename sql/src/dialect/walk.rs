@@ -11,18 +11,13 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, Expr, Ident, ObjectName, OrderBy, OrderByExpr, Query, Select, TableFactor, Visit,
-    VisitMut,
+    self, Expr, Ident, OrderBy, OrderByExpr, Query, Select, TableFactor, Visit, VisitMut,
 };
 
 /// Reads a tree. A `pre_` hook runs before the node's children, and a `post_` hook after them.
 /// `Break` ends the whole traversal.
 pub(super) trait Visitor {
     fn pre_visit_table_factor(&mut self, _table: &TableFactor) -> ControlFlow<()> {
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_relation(&mut self, _name: &ObjectName) -> ControlFlow<()> {
         ControlFlow::Continue(())
     }
 
@@ -150,10 +145,6 @@ impl ast::Visitor for Adapter<'_> {
 
     fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
         self.0.pre_visit_table_factor(table)
-    }
-
-    fn pre_visit_relation(&mut self, name: &ObjectName) -> ControlFlow<()> {
-        self.0.pre_visit_relation(name)
     }
 
     fn pre_visit_order_by(&mut self, order: &OrderBy) -> ControlFlow<()> {

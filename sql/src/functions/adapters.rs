@@ -1,4 +1,5 @@
-//! Makes DataFusion's functions of our computations and accumulators.
+//! Implements DataFusion's traits for functions once. A scalar function then needs only a
+//! [`Computation`], and a variant of an aggregate only its [`Accumulators`].
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -17,91 +18,118 @@ use datafusion::logical_expr::{
 
 /// The body of a scalar function. Calls with equal bodies and arguments are one expression.
 pub(crate) trait Computation: Debug + Eq + Hash + Send + Sync + Sized + 'static {
+    /// Computes a batch of rows.
     fn compute(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue>;
 
-    fn into_function(self, name: &'static str, operands: Signature, result: DataType) -> ScalarUDF {
-        ScalarUDF::from(Scalar(self, name, operands, result))
+    /// Returns the function, whose result always has one type.
+    fn into_function(
+        self,
+        name: &'static str,
+        signature: Signature,
+        result: DataType,
+    ) -> ScalarUDF {
+        ScalarUDF::from(Scalar {
+            body: self,
+            name,
+            signature,
+            result,
+        })
     }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Scalar<C>(C, &'static str, Signature, DataType);
+struct Scalar<C> {
+    body: C,
+    name: &'static str,
+    signature: Signature,
+    result: DataType,
+}
 
 impl<C: Computation> ScalarUDFImpl for Scalar<C> {
     fn name(&self) -> &str {
-        self.1
+        self.name
     }
 
     fn signature(&self) -> &Signature {
-        &self.2
+        &self.signature
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(self.3.clone())
+        Ok(self.result.clone())
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        self.0.compute(call)
+        self.body.compute(call)
     }
 }
 
 /// Other accumulators for one of DataFusion's aggregates. The aggregate keeps its name, its type
 /// and its state, so rules treat both alike.
 pub(crate) trait Accumulators: Debug + Eq + Hash + Send + Sync + Sized + 'static {
+    /// Returns the accumulator for a single group, or for the frame of a window.
     fn for_one(original: &AggregateUDF, call: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>>;
 
     fn supports_groups(original: &AggregateUDF, call: AccumulatorArgs<'_>) -> bool {
         original.groups_accumulator_supported(call)
     }
 
+    /// Returns the accumulator for many groups at once.
     fn for_groups(
         original: &AggregateUDF,
         call: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn GroupsAccumulator>>;
 
+    /// Returns the aggregate with these accumulators.
     fn wrap(self, original: &Arc<AggregateUDF>) -> Arc<AggregateUDF> {
-        Arc::new(Wrapped(original.clone(), self).into())
+        let wrapped = Wrapped {
+            original: original.clone(),
+            accumulators: self,
+        };
+        Arc::new(wrapped.into())
     }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Wrapped<A>(Arc<AggregateUDF>, A);
+struct Wrapped<A> {
+    original: Arc<AggregateUDF>,
+    accumulators: A,
+}
 
 impl<A: Accumulators> AggregateUDFImpl for Wrapped<A> {
     fn name(&self) -> &str {
-        self.0.name()
+        self.original.name()
     }
 
     fn aliases(&self) -> &[String] {
-        self.0.aliases()
+        self.original.aliases()
     }
 
     fn documentation(&self) -> Option<&Documentation> {
-        self.0.documentation()
+        self.original.documentation()
     }
 
     fn signature(&self) -> &Signature {
-        self.0.signature()
+        self.original.signature()
     }
 
     fn return_type(&self, given: &[DataType]) -> Result<DataType> {
-        self.0.return_type(given)
+        self.original.return_type(given)
     }
 
     fn return_field(&self, given: &[FieldRef]) -> Result<FieldRef> {
-        self.0.return_field(given)
+        self.original.return_field(given)
     }
 
     fn state_fields(&self, call: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
-        self.0.state_fields(call)
+        self.original.state_fields(call)
     }
 
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {
-        self.0.order_sensitivity()
+        self.original.order_sensitivity()
     }
 
     fn reverse_expr(&self) -> ReversedUDAF {
-        match self.0.reverse_udf() {
+        match self.original.reverse_udf() {
             ReversedUDAF::Identical => ReversedUDAF::Identical,
             // The reverse would have DataFusion's accumulators.
             ReversedUDAF::NotSupported | ReversedUDAF::Reversed(_) => ReversedUDAF::NotSupported,
@@ -109,25 +137,25 @@ impl<A: Accumulators> AggregateUDFImpl for Wrapped<A> {
     }
 
     fn simplify(&self) -> Option<AggregateFunctionSimplification> {
-        self.0.simplify()
+        self.original.simplify()
     }
 
     fn supports_within_group_clause(&self) -> bool {
-        self.0.supports_within_group_clause()
+        self.original.supports_within_group_clause()
     }
 
     fn accumulator(&self, call: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
-        A::for_one(&self.0, call)
+        A::for_one(&self.original, call)
     }
 
     fn groups_accumulator_supported(&self, call: AccumulatorArgs<'_>) -> bool {
-        A::supports_groups(&self.0, call)
+        A::supports_groups(&self.original, call)
     }
 
     fn create_groups_accumulator(
         &self,
         call: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn GroupsAccumulator>> {
-        A::for_groups(&self.0, call)
+        A::for_groups(&self.original, call)
     }
 }

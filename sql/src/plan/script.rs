@@ -18,7 +18,6 @@ use vivat_shared::reading::Reading;
 use vivat_shared::table_output::Operation;
 
 use crate::choices::{Chooser, Samples, Switches};
-use crate::dialect::coercion::coerce;
 use crate::dialect::passes::{self, ScriptPasses};
 use crate::dialect::syntax::names::{Spellings, names_files};
 use crate::dialect::syntax::{self, Parsed, SqlError};
@@ -257,6 +256,8 @@ impl Script {
             };
             if described.is_some() {
                 plan = description(&plan)?;
+            } else if let Some(query) = described_view(&tree, &session).await {
+                plan = description(&query)?;
             }
             let spellings = &script_passes.spellings;
             spellings.name_described(&parsed.typed, &mut plan);
@@ -269,8 +270,8 @@ impl Script {
             allowed.with_allow_statements(false).verify_plan(&plan)?;
             if let LogicalPlan::Ddl(DdlStatement::CreateView(view)) = plan {
                 // DataFusion would coerce the view by its own rules, before any of our passes.
-                let query = coerce(Arc::unwrap_or_clone(view.input))?;
-                session.register_table(view.name, Arc::new(ViewTable::new(query, None)))?;
+                let table = ViewTable::new(Arc::unwrap_or_clone(view.input), None);
+                session.register_table(view.name, Arc::new(table))?;
                 continue;
             }
             let names = spellings.of_result(&parsed.typed, plan.schema().fields());
@@ -366,4 +367,14 @@ fn described_query(tree: &ast::Statement) -> Option<&ast::Statement> {
         } if matches!(**statement, ast::Statement::Query(_)) => Some(statement.as_ref()),
         _ => None,
     }
+}
+
+/// Returns the plan of the view in `describe NAME`. Its types are not final yet.
+async fn described_view(tree: &ast::Statement, session: &SessionContext) -> Option<LogicalPlan> {
+    let ast::Statement::ExplainTable { table_name, .. } = tree else {
+        return None;
+    };
+    let name = TableReference::bare(table_name.0.last()?.as_ident()?.value.as_str());
+    let table = session.table_provider(name).await.ok()?;
+    Some(table.downcast_ref::<ViewTable>()?.logical_plan().clone())
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{FetchType, LogicalPlan, SkipType};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::optimizer::{OptimizerContext, OptimizerRule};
 
 use crate::dialect::growth::fences;
+use crate::inspect::needed_rows;
 use crate::lineage::input_name;
 use crate::source::Selection;
 
@@ -58,12 +59,7 @@ pub(crate) fn is_look(plan: &LogicalPlan) -> bool {
     let LogicalPlan::Limit(limit) = plan else {
         return false;
     };
-    match (limit.get_skip_type(), limit.get_fetch_type()) {
-        (Ok(SkipType::Literal(skipped)), Ok(FetchType::Literal(Some(fetched)))) => {
-            skipped.saturating_add(fetched) <= LOOK_ROWS_MAX && selects_columns(&limit.input)
-        }
-        (_, _) => false,
-    }
+    needed_rows(limit).is_some_and(|rows| rows <= LOOK_ROWS_MAX) && selects_columns(&limit.input)
 }
 
 fn selects_columns(plan: &LogicalPlan) -> bool {

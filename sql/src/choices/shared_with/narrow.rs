@@ -14,12 +14,12 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::utils::{conjunction, disjunction, split_conjunction};
 use datafusion::logical_expr::{
-    Expr, FetchType, LogicalPlan, LogicalPlanBuilder, MaterializedCte, MaterializedCteId,
-    MaterializedCtePlan, SkipType,
+    Expr, LogicalPlan, LogicalPlanBuilder, MaterializedCte, MaterializedCteId, MaterializedCtePlan,
 };
 
 use super::filters::only_column;
 use crate::choices::expressions::may_fail;
+use crate::inspect::needed_rows;
 use crate::trees::{RewritePlan, Rewritten};
 
 /// Rewrites an optimized plan. Inner tables come first, because they may read the outer ones.
@@ -121,14 +121,9 @@ impl Reader {
     fn new(plan: &LogicalPlan, id: MaterializedCteId) -> Option<Self> {
         if let LogicalPlan::Limit(limit) = plan
             && !matches!(*limit.input, LogicalPlan::Filter(_) | LogicalPlan::Limit(_))
-            && let Ok(SkipType::Literal(skipped)) = limit.get_skip_type()
-            && let Ok(FetchType::Literal(Some(fetched))) = limit.get_fetch_type()
         {
             return Some(Self {
-                // A plan states its limits as signed numbers.
-                limit: skipped
-                    .checked_add(fetched)
-                    .filter(|rows| i64::try_from(*rows).is_ok()),
+                limit: needed_rows(limit),
                 ..Self::new(&limit.input, id)?
             });
         }

@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, Result};
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 
 use super::operands::{Coercion, Scope};
@@ -62,18 +61,9 @@ impl DayColumns<'_> {
             return Ok(plan);
         }
         let replaced = self.widen_input(&mut plan)?;
-        let names = NamePreserver::new(&plan);
-        let mut replace = |whole: Expr| {
-            let name = names.save(&whole);
-            let rewritten = whole.rewrite_up(|part| {
-                let exact = guessed_column(&part).and_then(|column| replaced.get(column));
-                Ok(Transformed::yes(exact.cloned().unwrap_or(part)))
-            });
-            rewritten.map(|whole| whole.update_data(|whole| name.restore(whole)))
-        };
-        let rewritten = plan.rewrite_expressions(|expr| match expr {
-            Expr::GroupingSet(_) => expr.rewrite_children(&mut replace),
-            other => replace(other),
+        let rewritten = plan.rewrite_parts(|part| {
+            let exact = guessed_column(&part).and_then(|column| replaced.get(column));
+            Ok(Transformed::yes(exact.cloned().unwrap_or(part)))
         })?;
 
         let mut rewrite = |below| self.rewrite(below).map(Transformed::yes);

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, MaterializedCtePlan, Union, Values,
@@ -48,18 +47,9 @@ impl Coercion {
     fn operator(&mut self, original: &LogicalPlan) -> Result<LogicalPlan> {
         let inputs = &original.inputs();
         let schema = &merge_schema(inputs);
-        let names = NamePreserver::new(original);
-        let mut rewrite = |whole: Expr| {
-            let name = names.save(&whole);
-            let rewritten = whole.rewrite_up(|mut part| {
-                self.expression(&mut part, Scope { schema, inputs })?;
-                Ok(Transformed::yes(part))
-            });
-            rewritten.map(|whole| whole.update_data(|whole| name.restore(whole)))
-        };
-        let rewritten = original.clone().rewrite_expressions(|expr| match expr {
-            Expr::GroupingSet(_) => expr.rewrite_children(&mut rewrite),
-            other => rewrite(other),
+        let rewritten = original.clone().rewrite_parts(|mut part| {
+            self.expression(&mut part, Scope { schema, inputs })?;
+            Ok(Transformed::yes(part))
         });
 
         let mut plan = rewritten?.data;

@@ -15,13 +15,12 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::logical_expr::{
-    Aggregate, Expr, FetchType, LogicalPlan, Projection, SkipType, Volatility, ident,
-};
+use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, Volatility, ident};
 
 use super::{HEIGHT_MAX, INLINED_NODES_MAX, operands, weight};
 use crate::choices::expressions::has_failing_column;
 use crate::functions::markers::mark;
+use crate::inspect::needed_rows;
 use crate::lineage::{Origin, origin};
 use crate::probe::threshold;
 use crate::trees::{RewritePlan, RewriteTree, Rewritten, project};
@@ -126,12 +125,11 @@ pub(super) fn without_fences(item: &Expr) -> Result<Expr> {
 /// Tells a sort how many rows are wanted, where DataFusion's rule for limits must not run.
 pub(in crate::dialect) fn limit_sort(mut plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     if let LogicalPlan::Limit(limit) = &mut plan
-        && let SkipType::Literal(skipped) = limit.get_skip_type()?
-        && let FetchType::Literal(Some(fetched)) = limit.get_fetch_type()?
+        && let Some(rows) = needed_rows(limit)
         && let LogicalPlan::Sort(sort) = Arc::make_mut(&mut limit.input)
         && sort.fetch.is_none()
     {
-        sort.fetch = Some(skipped.saturating_add(fetched));
+        sort.fetch = Some(rows);
         return Ok(Transformed::yes(plan));
     }
     Ok(Transformed::no(plan))

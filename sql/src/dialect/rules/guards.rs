@@ -15,7 +15,6 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::execution::SessionState;
 use datafusion::functions::core::expr_fn::nullif;
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{merge_schema, split_binary};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, lit};
 
@@ -30,13 +29,8 @@ pub(crate) fn guard_divisions(plan: LogicalPlan, state: &SessionState) -> Rewrit
     }
     plan.rewrite_up_with_subqueries(|plan| {
         let schema = &merge_schema(&plan.inputs());
-        let names = NamePreserver::new(&plan);
         let scope = Scope { schema, state };
-        plan.rewrite_expressions(|expr| {
-            let name = names.save(&expr);
-            let guarded = expr.rewrite_up(|part| scope.guard_sides(part))?;
-            Ok(guarded.update_data(|expr| name.restore(expr)))
-        })
+        plan.rewrite_parts(|part| scope.guard_sides(part))
     })
 }
 

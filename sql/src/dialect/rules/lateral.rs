@@ -39,11 +39,20 @@ pub(crate) fn inline(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
         {
             plan_err!(
                 "`distinct` in a lateral subquery must list the columns that it compares with \
-                 the outer row, unless `=` has them on one side: list them, or move \
+                 the outer row, unless the comparison is like `inner = outer`: list them, or move \
                  `distinct` to the outer query"
             )
         }
         _ => Ok(Transformed::no(plan)),
+    })
+}
+
+/// Returns true if some condition on the outer row passes the test.
+pub(super) fn has_condition(plan: &LogicalPlan, test: &dyn Fn(&Expr) -> bool) -> bool {
+    has_own(plan, &|below| {
+        matches!(below, LogicalPlan::Filter(filter) if split_conjunction(&filter.predicate)
+            .into_iter()
+            .any(|part| part.contains_outer() && test(part)))
     })
 }
 
@@ -66,19 +75,15 @@ fn keeps_duplicates(plan: &LogicalPlan) -> bool {
         let has_one_value = matches!(test, Expr::BinaryExpr(sides)
             if is_key(&sides.left, sides.op, &sides.right)
                 || is_key(&sides.right, sides.op, &sides.left));
-        test.contains_outer() && !has_one_value && !test.column_refs().iter().all(is_kept)
+        !has_one_value && !test.column_refs().iter().all(is_kept)
     };
     let is_distinct = matches!(plan, LogicalPlan::Distinct(_))
         || matches!(plan, LogicalPlan::Aggregate(groups) if groups.aggr_expr.is_empty());
-    is_distinct
-        && has_own(plan, &|below| {
-            matches!(below, LogicalPlan::Filter(filter)
-                if split_conjunction(&filter.predicate).into_iter().any(adds_key))
-        })
+    is_distinct && has_condition(plan, &adds_key)
 }
 
 /// Returns true if some operator passes the test, outside further lateral subqueries.
-fn has_own(plan: &LogicalPlan, test: &dyn Fn(&LogicalPlan) -> bool) -> bool {
+pub(super) fn has_own(plan: &LogicalPlan, test: &dyn Fn(&LogicalPlan) -> bool) -> bool {
     match plan {
         LogicalPlan::Subquery(lateral) => has_own(&lateral.subquery, test),
         LogicalPlan::Join(join) if is_lateral(&join.right) => has_own(&join.left, test),
@@ -96,7 +101,7 @@ fn is_key(own: &Expr, operator: Operator, outer: &Expr) -> bool {
     is_equality(operator) && !outer.any_column_refs() && (!own.contains_outer() || is_shifted)
 }
 
-fn is_lateral(plan: &LogicalPlan) -> bool {
+pub(super) fn is_lateral(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::SubqueryAlias(alias) => is_lateral(&alias.input),
         other => matches!(other, LogicalPlan::Subquery(_)),

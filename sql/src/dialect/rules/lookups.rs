@@ -18,18 +18,19 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{DFSchema, Result, exec_err};
+use datafusion::common::{Column, DFSchema, Result, exec_err, plan_err};
 use datafusion::functions_aggregate::expr_fn::{array_agg, first_value};
 use datafusion::functions_nested::expr_fn::array_slice;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, FetchType, Limit, LogicalPlan, LogicalPlanBuilder,
-    Operator, SkipType, SortExpr, Subquery, ident, lit,
+    ColumnarValue, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, SkipType,
+    SortExpr, Subquery, ident, lit,
 };
 
+use super::lateral::{has_condition, has_own, is_lateral};
 use crate::functions::scalar;
-use crate::inspect::{columns, has_one_row};
+use crate::inspect::{columns, has_one_row, needed_rows};
 use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 const FOUND: &str = "__found";
@@ -37,9 +38,46 @@ const FOUND: &str = "__found";
 pub(crate) fn add_aggregates(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     let names = AliasGenerator::new();
     let rewritten = plan.rewrite_up_with_subqueries(|plan| rewrite(plan, &names))?;
-    rewritten
-        .data
-        .rewrite_up_with_subqueries(|plan| compute_grouped_keys(plan, &names))
+    rewritten.data.rewrite_up_with_subqueries(|plan| {
+        if !matches!(plan, LogicalPlan::Subquery(_)) {
+            return compute_grouped_keys(plan, &names);
+        }
+        let renamed = plan.rewrite_up(|part| rename_hidden_keys(part, &names))?;
+        if has_own(&renamed.data, &joins_without_key) {
+            return plan_err!(
+                "this subquery's use of the outer row is not supported below a join, unless it \
+                 selects the columns that it compares: select them, or compare them after the join"
+            );
+        }
+        Ok(renamed)
+    })
+}
+
+/// Gives the key of `select count(*) as k ... where k = outer.k` another name. DataFusion adds the
+/// key to the items, and would then have two columns `k`.
+fn rename_hidden_keys(plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<LogicalPlan> {
+    let LogicalPlan::Projection(selected) = &plan else {
+        return Ok(Transformed::no(plan));
+    };
+    let items = selected.expr.clone();
+    let is_hidden = |key: &Expr, _: &DFSchema| {
+        items.iter().any(|item| {
+            matches!((item, key), (Expr::Alias(alias), Expr::Column(column))
+                if alias.name == column.name && *alias.expr != *key)
+        })
+    };
+    plan.rewrite_children(|rows| rows.rewrite_up(|part| compute_keys(part, names, &is_hidden)))
+}
+
+/// Returns true for a join whose input lacks a column that it compares with the outer row.
+/// DataFusion adds that column to the input, but not to the join.
+fn joins_without_key(plan: &LogicalPlan) -> bool {
+    let lacks_key = |input: &LogicalPlan| {
+        let is_kept = |key: &&Column| input.schema().has_column_with_unqualified_name(&key.name);
+        has_condition(input, &|test| !test.column_refs().iter().all(is_kept))
+    };
+    matches!(plan, LogicalPlan::Join(join)
+        if lacks_key(&join.left) || !is_lateral(&join.right) && lacks_key(&join.right))
 }
 
 /// Makes a column of the cast in `where price::int = outer.n`, below an aggregate or a window.
@@ -54,7 +92,7 @@ fn compute_grouped_keys(plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<
         LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => is_cast_column,
         _ => return Ok(Transformed::no(plan)),
     };
-    plan.rewrite_children(|rows| rows.rewrite_up(|part| compute_keys(part, names, needs_column)))
+    plan.rewrite_children(|rows| rows.rewrite_up(|part| compute_keys(part, names, &needs_column)))
 }
 
 /// Returns true for the cast of a column that may make two of its values equal. One from an integer
@@ -117,10 +155,11 @@ fn look_up(subquery: &Subquery, names: &AliasGenerator) -> Result<Expr> {
     let with_plan = |plan| Expr::ScalarSubquery(subquery.with_plan(Arc::new(plan)));
     let plan = LogicalPlan::clone(&subquery.subquery);
     let plan = plan
-        .rewrite_up(|part| compute_keys(part, names, is_computed))?
+        .rewrite_up(|part| compute_keys(part, names, &is_computed))?
         .data;
     if let LogicalPlan::Limit(limit) = &plan
-        && takes_first_row(limit)?
+        && needed_rows(limit) == Some(1)
+        && matches!(limit.get_skip_type()?, SkipType::Literal(0))
     {
         return first_row(&limit.input).map(with_plan);
     }
@@ -135,13 +174,6 @@ fn look_up(subquery: &Subquery, names: &AliasGenerator) -> Result<Expr> {
     let (rows, value, _) = without_sort(&plan);
     let found = aggregate(rows, array_agg(value), first_two)?;
     Ok(function.call(vec![with_plan(found)]))
-}
-
-fn takes_first_row(limit: &Limit) -> Result<bool> {
-    Ok(matches!(
-        (limit.get_skip_type()?, limit.get_fetch_type()?),
-        (SkipType::Literal(0), FetchType::Literal(Some(1)))
-    ))
 }
 
 fn is_aggregated(plan: &LogicalPlan) -> bool {
@@ -195,7 +227,7 @@ fn aggregate(rows: &LogicalPlan, call: Expr, result: Expr) -> Result<LogicalPlan
 fn compute_keys(
     plan: LogicalPlan,
     names: &AliasGenerator,
-    needs_column: fn(&Expr, &DFSchema) -> bool,
+    needs_column: &dyn Fn(&Expr, &DFSchema) -> bool,
 ) -> Rewritten<LogicalPlan> {
     let mut filter = match plan {
         LogicalPlan::Filter(filter) if filter.predicate.contains_outer() => filter,

@@ -35,5 +35,6 @@ pub(crate) mod running;
 pub(crate) mod shifted_sums;
 pub(crate) mod sort_columns;
 pub(crate) mod times;
+pub(crate) mod totals;
 pub(crate) mod unique_keys;
 pub(crate) mod zeros;

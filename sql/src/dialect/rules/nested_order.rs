@@ -27,7 +27,7 @@ use datafusion::logical_expr::{
 
 use crate::functions::adapters::Computation;
 use crate::inspect::{BY_POSITION, columns};
-use crate::trees::{RewritePlan, RewriteTree, Rewritten, project};
+use crate::trees::{RewritePlan, Rewritten, project};
 
 /// Rewrites the orders of calls, before their frames get types.
 pub(crate) fn in_calls(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
@@ -48,13 +48,8 @@ pub(crate) fn in_calls(mut expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
 pub(crate) fn in_operators(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     plan.rewrite_up_with_subqueries(|plan| {
         let schema = &merge_schema(&plan.inputs());
-        let names = NamePreserver::new(&plan);
-        let compared = plan.rewrite_expressions(|expr| {
-            let name = names.save(&expr);
-            let rewritten = expr.rewrite_up(|part| {
-                comparison(part, schema).transform_data(|part| set_comparison(part, schema))
-            })?;
-            Ok(rewritten.update_data(|expr| name.restore(expr)))
+        let compared = plan.rewrite_parts(|part| {
+            comparison(part, schema).transform_data(|part| set_comparison(part, schema))
         })?;
         compared.transform_data(|plan| operator(plan, schema))
     })

@@ -42,7 +42,7 @@ impl RelationPlanner for Relations {
             TableFactor::Derived { alias, .. }
                 if alias.iter().any(|own| own.name.value == FIRST_TERM) =>
             {
-                coerce(context.plan(relation)?)?
+                with_final_types(context.plan(relation)?)?
             }
             _ => context.plan(relation)?,
         };
@@ -50,6 +50,16 @@ impl RelationPlanner for Relations {
         let planned = PlannedRelation::new(plan, None);
         Ok(RelationPlanning::Planned(Box::new(planned)))
     }
+}
+
+/// Coerces a first term early, but only if that changes a type. A text like `ifnull(n, '0')` does
+/// not count, because its readers decide whether it is a number.
+fn with_final_types(term: LogicalPlan) -> Result<LogicalPlan> {
+    let coerced = coerce(term.clone())?;
+    let mut fields = term.schema().fields().iter().zip(coerced.schema().fields());
+    let changes_type =
+        fields.any(|(old, new)| !old.data_type().is_string() && old.data_type() != new.data_type());
+    Ok(if changes_type { coerced } else { term })
 }
 
 /// Names the scan of a table function after its call, below an alias with its former name.

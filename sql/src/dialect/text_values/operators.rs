@@ -6,14 +6,13 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::functions::string::expr_fn::replace;
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr, cast, lit};
 
 use super::expressions::Usage;
 use super::{Scope, TextUses};
 use crate::source::TextTag;
-use crate::trees::{RewritePlan, RewriteTree, project};
+use crate::trees::{RewritePlan, project};
 
 pub(super) fn rewrite(plan: LogicalPlan, uses: &mut TextUses) -> Result<LogicalPlan> {
     let plan = plan.rewrite_up_with_subqueries(|plan| keys(plan, uses).map(Transformed::yes))?;
@@ -133,9 +132,9 @@ fn one_notation(mut plan: LogicalPlan, uses: &TextUses) -> Result<LogicalPlan> {
 
 /// Lets `count` and `is null` take `n/a` for null, if the query uses that column by value.
 fn null_tests(plan: LogicalPlan, uses: &mut TextUses) -> Result<Transformed<LogicalPlan>> {
-    let (schema, names) = (&merge_schema(&plan.inputs()), NamePreserver::new(&plan));
+    let schema = &merge_schema(&plan.inputs());
     let mut scope = Scope { schema, uses };
-    let mut rewrite = |mut expression: Expr| {
+    plan.rewrite_parts(|mut expression| {
         let mut is_changed = false;
         if let Some(tested) = tested_for_null(&mut expression)
             && let Some(word) = scope.tag(tested).and_then(|tag| tag.missing_word())
@@ -147,12 +146,6 @@ fn null_tests(plan: LogicalPlan, uses: &mut TextUses) -> Result<Transformed<Logi
             }
         }
         Ok(Transformed::new_transformed(expression, is_changed))
-    };
-    plan.rewrite_expressions(|expression| {
-        let name = names.save(&expression);
-        Ok(expression
-            .rewrite_up(&mut rewrite)?
-            .update_data(|rewritten| name.restore(rewritten)))
     })
 }
 

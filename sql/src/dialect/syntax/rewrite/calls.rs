@@ -76,6 +76,18 @@ pub(super) fn is_aggregate(expr: &Expr) -> bool {
             == Some(FunctionKind::Aggregate)
 }
 
+/// Returns true for an aggregate over a window, except those that are also window functions.
+pub(super) fn takes_filter_over_window(expr: &Expr) -> bool {
+    let Expr::Function(call) = expr else {
+        return false;
+    };
+    let name = build::function_name(call);
+    let name = macros::resolve_alias(&name);
+    call.over.is_some()
+        && !name.ends_with("_value")
+        && KINDS.get(name) == Some(&FunctionKind::Aggregate)
+}
+
 fn kind_of(name: &str) -> Option<FunctionKind> {
     KINDS.get(name).copied().or_else(|| macros::kind_of(name))
 }

@@ -104,15 +104,12 @@ pub(super) fn name_sort_keys(select: &mut Select, order_by: &OrderBy) {
     }
 }
 
-/// `count(x)` and `count(try_cast(x as int))` would have one name. The second gets a filter that
-/// always holds.
+/// `count(x)` and `count(try_cast(x as int))` would have one name, also over a window. The second
+/// gets a filter that always holds.
 fn tell_aggregates_apart(select: &mut Select) {
     let mut variants: HashMap<String, Vec<Expr>> = HashMap::new();
     let mut mark = |expr: &mut Expr| {
-        // Of the calls over a window, these take a filter.
-        let takes_filter = matches!(expr, Expr::Function(call)
-            if ["avg", "count", "max", "min", "sum"].contains(&&*build::function_name(call)));
-        if !takes_filter && !calls::is_aggregate(expr) {
+        if !calls::is_aggregate(expr) && !calls::takes_filter_over_window(expr) {
             return;
         }
         let known = variants.entry(derived_name(expr)).or_default();

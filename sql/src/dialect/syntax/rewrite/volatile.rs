@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    CteAsMaterialized, Expr, ObjectName, Query, Statement, Visit,
+    CteAsMaterialized, Expr, ObjectName, Query, Statement, TableFactor, Visit,
 };
 
 use super::build;
@@ -74,8 +74,10 @@ pub(in crate::dialect) fn relations(query: &Query) -> Vec<String> {
 struct RelationNames(Vec<String>);
 
 impl Visitor for RelationNames {
-    fn pre_visit_relation(&mut self, name: &ObjectName) -> ControlFlow<()> {
-        self.0.extend(plain_name(name));
+    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table { name, .. } = table {
+            self.0.extend(plain_name(name));
+        }
         ControlFlow::Continue(())
     }
 }
