@@ -27,8 +27,9 @@ use crate::choices::Rule;
 
 /// `VIVAT_SEEDS` sets another number, and `VIVAT_FIRST_SEED` the first.
 const SEEDS: u64 = 30;
-/// The rarer rules apply in these seeds. After a change of the grammar, a run of 300 prints others.
-const SEEDS_OF_RULES: [u64; 1] = [0];
+/// The gate adds these, in which the rarer rules apply. After a change of the grammar, a run of 300
+/// seeds prints others.
+const SEEDS_OF_RULES: [u64; 5] = [520_062, 520_131, 520_271, 520_322, 520_975];
 /// From so many seeds on, every rule must apply.
 const RULES_SEEDS: u64 = 1_000;
 /// From so many seeds on, every form of the grammar must occur in a confirmed query.
