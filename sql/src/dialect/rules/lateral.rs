@@ -47,15 +47,6 @@ pub(crate) fn inline(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     })
 }
 
-/// Returns true if some condition on the outer row passes the test.
-pub(super) fn has_condition(plan: &LogicalPlan, test: &dyn Fn(&Expr) -> bool) -> bool {
-    has_own(plan, &|below| {
-        matches!(below, LogicalPlan::Filter(filter) if split_conjunction(&filter.predicate)
-            .into_iter()
-            .any(|part| part.contains_outer() && test(part)))
-    })
-}
-
 /// Runs DataFusion's rule that makes joins of lateral subqueries, also on those within others. In a
 /// query with a further subquery it skips them, and a later rule drops the columns that they read.
 pub(crate) fn decorrelate(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
@@ -75,11 +66,15 @@ fn keeps_duplicates(plan: &LogicalPlan) -> bool {
         let has_one_value = matches!(test, Expr::BinaryExpr(sides)
             if is_key(&sides.left, sides.op, &sides.right)
                 || is_key(&sides.right, sides.op, &sides.left));
-        !has_one_value && !test.column_refs().iter().all(is_kept)
+        test.contains_outer() && !has_one_value && !test.column_refs().iter().all(is_kept)
     };
     let is_distinct = matches!(plan, LogicalPlan::Distinct(_))
         || matches!(plan, LogicalPlan::Aggregate(groups) if groups.aggr_expr.is_empty());
-    is_distinct && has_condition(plan, &adds_key)
+    is_distinct
+        && has_own(plan, &|below| {
+            matches!(below, LogicalPlan::Filter(filter)
+                if split_conjunction(&filter.predicate).into_iter().any(adds_key))
+        })
 }
 
 /// Returns true if some operator passes the test, outside further lateral subqueries.

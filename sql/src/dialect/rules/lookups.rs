@@ -18,7 +18,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{Column, DFSchema, Result, exec_err, plan_err};
+use datafusion::common::{DFSchema, Result, exec_err};
 use datafusion::functions_aggregate::expr_fn::{array_agg, first_value};
 use datafusion::functions_nested::expr_fn::array_slice;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -28,7 +28,6 @@ use datafusion::logical_expr::{
     SortExpr, Subquery, ident, lit,
 };
 
-use super::lateral::{has_condition, has_own, is_lateral};
 use crate::functions::scalar;
 use crate::inspect::{columns, has_one_row, needed_rows};
 use crate::trees::{RewritePlan, RewriteTree, Rewritten};
@@ -42,14 +41,7 @@ pub(crate) fn add_aggregates(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
         if !matches!(plan, LogicalPlan::Subquery(_)) {
             return compute_grouped_keys(plan, &names);
         }
-        let renamed = plan.rewrite_up(|part| rename_hidden_keys(part, &names))?;
-        if has_own(&renamed.data, &joins_without_key) {
-            return plan_err!(
-                "this subquery's use of the outer row is not supported below a join, unless it \
-                 selects the columns that it compares: select them, or compare them after the join"
-            );
-        }
-        Ok(renamed)
+        plan.rewrite_up(|part| rename_hidden_keys(part, &names))
     })
 }
 
@@ -67,17 +59,6 @@ fn rename_hidden_keys(plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<Lo
         })
     };
     plan.rewrite_children(|rows| rows.rewrite_up(|part| compute_keys(part, names, &is_hidden)))
-}
-
-/// Returns true for a join whose input lacks a column that it compares with the outer row.
-/// DataFusion adds that column to the input, but not to the join.
-fn joins_without_key(plan: &LogicalPlan) -> bool {
-    let lacks_key = |input: &LogicalPlan| {
-        let is_kept = |key: &&Column| input.schema().has_column_with_unqualified_name(&key.name);
-        has_condition(input, &|test| !test.column_refs().iter().all(is_kept))
-    };
-    matches!(plan, LogicalPlan::Join(join)
-        if lacks_key(&join.left) || !is_lateral(&join.right) && lacks_key(&join.right))
 }
 
 /// Makes a column of the cast in `where price::int = outer.n`, below an aggregate or a window.

@@ -8,6 +8,9 @@
 //!   t                     Sort: key
 //!                           Projection: t.*, random() as key
 //! ```
+//!
+//! A cast in `partition by` becomes a column too. DataFusion drops its sort if the input is sorted
+//! by the operand, but the window then does not find that order.
 
 use std::sync::Arc;
 
@@ -28,10 +31,10 @@ fn project_keys(mut plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<Logi
     let schema = plan.schema().clone();
     // The calls of one window must keep equal keys, so those share a column.
     let mut added: Vec<(Expr, String)> = Vec::new();
-    let mut add_column = |key: &mut Expr| {
+    let mut add_column = |(key, is_partition): (&mut Expr, bool)| {
         if let Some((_, name)) = added.iter().find(|(known, _)| known == key) {
             *key = ident(name);
-        } else if key.is_volatile() {
+        } else if key.is_volatile() || is_partition && matches!(key, Expr::Cast(_)) {
             let name = names.next("__sort_key");
             added.push((std::mem::replace(key, ident(&name)), name));
         }
@@ -40,7 +43,7 @@ fn project_keys(mut plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<Logi
         LogicalPlan::Sort(sort) => {
             sort.expr
                 .iter_mut()
-                .for_each(|key| add_column(&mut key.expr));
+                .for_each(|key| add_column((&mut key.expr, false)));
             &mut sort.input
         }
         LogicalPlan::Window(window) => {
@@ -65,12 +68,16 @@ fn project_keys(mut plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<Logi
     Ok(Transformed::yes(LogicalPlan::Projection(without_keys)))
 }
 
-fn window_keys(call: &mut Expr) -> Vec<&mut Expr> {
+/// Returns each key, with true if it is one of `partition by`.
+fn window_keys(call: &mut Expr) -> Vec<(&mut Expr, bool)> {
     match call {
         Expr::Alias(alias) => window_keys(&mut alias.expr),
         Expr::WindowFunction(call) => {
-            let order = call.params.order_by.iter_mut().map(|key| &mut key.expr);
-            call.params.partition_by.iter_mut().chain(order).collect()
+            let (partition, order) = (&mut call.params.partition_by, &mut call.params.order_by);
+            let partition = partition.iter_mut().map(|key| (key, true));
+            partition
+                .chain(order.iter_mut().map(|key| (&mut key.expr, false)))
+                .collect()
         }
         _ => Vec::new(),
     }
