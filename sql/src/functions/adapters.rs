@@ -22,15 +22,10 @@ pub(crate) trait Computation: Debug + Eq + Hash + Send + Sync + Sized + 'static 
     fn compute(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue>;
 
     /// Returns the function, whose result always has one type.
-    fn into_function(
-        self,
-        name: &'static str,
-        signature: Signature,
-        result: DataType,
-    ) -> ScalarUDF {
+    fn into_function(self, name: &str, signature: Signature, result: DataType) -> ScalarUDF {
         ScalarUDF::from(Scalar {
             body: self,
-            name,
+            name: name.to_owned(),
             signature,
             result,
         })
@@ -40,14 +35,14 @@ pub(crate) trait Computation: Debug + Eq + Hash + Send + Sync + Sized + 'static 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Scalar<C> {
     body: C,
-    name: &'static str,
+    name: String,
     signature: Signature,
     result: DataType,
 }
 
 impl<C: Computation> ScalarUDFImpl for Scalar<C> {
     fn name(&self) -> &str {
-        self.name
+        &self.name
     }
 
     fn signature(&self) -> &Signature {

@@ -17,6 +17,7 @@ pub(crate) mod strptime;
 pub(crate) mod summaries;
 
 use std::collections::{HashMap, HashSet};
+use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 
 use datafusion::arrow::array::{ArrayRef, AsArray, LargeStringArray};
@@ -24,7 +25,11 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, internal_err};
 use datafusion::execution::SessionStateDefaults as Defaults;
-use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
+use datafusion::logical_expr::{
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, Signature, Volatility,
+};
+
+use self::adapters::Computation;
 
 /// Where a function may stand, and which clauses it takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
@@ -107,15 +112,41 @@ pub(crate) fn own() -> impl Iterator<Item = Arc<ScalarUDF>> {
         .map(Arc::new)
 }
 
-/// Returns a function whose result depends only on its operands.
+/// Returns a function whose result depends only on its operands. The name must tell it from all
+/// others with the same types.
 pub(crate) fn scalar(
     name: &str,
     operands: Vec<DataType>,
     result: DataType,
     compute: impl Fn(&[ColumnarValue]) -> Result<ColumnarValue> + Send + Sync + 'static,
 ) -> ScalarUDF {
-    let compute = Arc::new(compute);
-    create_udf(name, operands, result, Volatility::Immutable, compute)
+    let signature = Signature::exact(operands, Volatility::Immutable);
+    Closure(Box::new(compute)).into_function(name, signature, result)
+}
+
+type Compute = dyn Fn(&[ColumnarValue]) -> Result<ColumnarValue> + Send + Sync;
+
+/// All closures count as equal, so that two calls with one name and one argument are one
+/// expression. `grouping` needs that to find its key.
+#[derive(derive_more::Debug)]
+struct Closure(#[debug(skip)] Box<Compute>);
+
+impl PartialEq for Closure {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Closure {}
+
+impl Hash for Closure {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Computation for Closure {
+    fn compute(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        self.0(&call.args)
+    }
 }
 
 /// Returns a function whose calls one of our planners replaces.

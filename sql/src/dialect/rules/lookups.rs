@@ -18,7 +18,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{DFSchema, Result, exec_err};
+use datafusion::common::{Column, DFSchema, Result, exec_err};
 use datafusion::functions_aggregate::expr_fn::{array_agg, first_value};
 use datafusion::functions_nested::expr_fn::array_slice;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -37,28 +37,53 @@ const FOUND: &str = "__found";
 pub(crate) fn add_aggregates(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     let names = AliasGenerator::new();
     let rewritten = plan.rewrite_up_with_subqueries(|plan| rewrite(plan, &names))?;
-    rewritten.data.rewrite_up_with_subqueries(|plan| {
-        if !matches!(plan, LogicalPlan::Subquery(_)) {
-            return compute_grouped_keys(plan, &names);
-        }
-        plan.rewrite_up(|part| rename_hidden_keys(part, &names))
-    })
+    rewritten
+        .data
+        .rewrite_up_with_subqueries(|plan| match &plan {
+            LogicalPlan::Subquery(inner) if !inner.outer_ref_columns.is_empty() => {
+                plan.rewrite_up(|part| rename_hidden_keys(part, &names))
+            }
+            _ => compute_grouped_keys(plan, &names),
+        })
 }
 
-/// Gives the key of `select count(*) as k ... where k = outer.k` another name. DataFusion adds the
-/// key to the items, and would then have two columns `k`.
+/// Gives the key of `select b.k ... where a.k = outer.k` another name. DataFusion adds the key to
+/// the items, and would then compare the first column that is named `k`.
 fn rename_hidden_keys(plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<LogicalPlan> {
     let LogicalPlan::Projection(selected) = &plan else {
         return Ok(Transformed::no(plan));
     };
-    let items = selected.expr.clone();
-    let is_hidden = |key: &Expr, _: &DFSchema| {
-        items.iter().any(|item| {
-            matches!((item, key), (Expr::Alias(alias), Expr::Column(column))
-                if alias.name == column.name && *alias.expr != *key)
-        })
+    let items = selected.schema.columns();
+    plan.rewrite_children(|rows| rename_keys(rows, &items, names))
+}
+
+fn rename_keys(
+    plan: LogicalPlan,
+    items: &[Column],
+    names: &AliasGenerator,
+) -> Rewritten<LogicalPlan> {
+    let mut items = items.to_vec();
+    // Such an item may be the key itself. If not, a projection within the table has renamed that.
+    if let LogicalPlan::SubqueryAlias(table) = &plan {
+        items.retain(|item| item.relation.as_ref() != Some(&table.alias));
+    }
+    let is_hidden = |key: &Column| {
+        items
+            .iter()
+            .any(|item| item.name == key.name && item != key)
     };
-    plan.rewrite_children(|rows| rows.rewrite_up(|part| compute_keys(part, names, &is_hidden)))
+    let renamed = plan.rewrite_children(|input| rename_keys(input, &items, names))?;
+    renamed.transform_data(|plan| {
+        move_keys(plan, names, |condition, _, added| {
+            let renamed = std::mem::take(condition).rewrite_up(|mut part| {
+                if part.try_as_col().is_some_and(is_hidden) {
+                    added.take(&mut part);
+                }
+                Ok(Transformed::yes(part))
+            });
+            renamed.map(|renamed| *condition = renamed.data)
+        })
+    })
 }
 
 /// Makes a column of the cast in `where price::int = outer.n`, below an aggregate or a window.
@@ -73,7 +98,7 @@ fn compute_grouped_keys(plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<
         LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => is_cast_column,
         _ => return Ok(Transformed::no(plan)),
     };
-    plan.rewrite_children(|rows| rows.rewrite_up(|part| compute_keys(part, names, &needs_column)))
+    plan.rewrite_children(|rows| rows.rewrite_up(|part| compute_keys(part, names, needs_column)))
 }
 
 /// Returns true for the cast of a column that may make two of its values equal. One from an integer
@@ -136,7 +161,7 @@ fn look_up(subquery: &Subquery, names: &AliasGenerator) -> Result<Expr> {
     let with_plan = |plan| Expr::ScalarSubquery(subquery.with_plan(Arc::new(plan)));
     let plan = LogicalPlan::clone(&subquery.subquery);
     let plan = plan
-        .rewrite_up(|part| compute_keys(part, names, &is_computed))?
+        .rewrite_up(|part| compute_keys(part, names, is_computed))?
         .data;
     if let LogicalPlan::Limit(limit) = &plan
         && needed_rows(limit) == Some(1)
@@ -208,7 +233,27 @@ fn aggregate(rows: &LogicalPlan, call: Expr, result: Expr) -> Result<LogicalPlan
 fn compute_keys(
     plan: LogicalPlan,
     names: &AliasGenerator,
-    needs_column: &dyn Fn(&Expr, &DFSchema) -> bool,
+    needs_column: fn(&Expr, &DFSchema) -> bool,
+) -> Rewritten<LogicalPlan> {
+    move_keys(plan, names, |condition, schema, added| {
+        if let Expr::BinaryExpr(equality) = condition
+            && is_equality(equality.op)
+        {
+            [&mut *equality.left, &mut *equality.right]
+                .into_iter()
+                .filter(|side| side.any_column_refs() && !side.contains_outer())
+                .filter(|side| needs_column(side, schema))
+                .for_each(|key| added.take(key));
+        }
+        Ok(())
+    })
+}
+
+/// Lets `take_keys` move parts of each condition on the outer row into columns below its filter.
+fn move_keys(
+    plan: LogicalPlan,
+    names: &AliasGenerator,
+    take_keys: impl Fn(&mut Expr, &DFSchema, &mut AddedColumns<'_>) -> Result<()>,
 ) -> Rewritten<LogicalPlan> {
     let mut filter = match plan {
         LogicalPlan::Filter(filter) if filter.predicate.contains_outer() => filter,
@@ -219,15 +264,7 @@ fn compute_keys(
         .partition(Expr::contains_outer);
     let mut added = AddedColumns::new(names);
     for condition in &mut correlated {
-        if let Expr::BinaryExpr(equality) = condition
-            && is_equality(equality.op)
-        {
-            [&mut *equality.left, &mut *equality.right]
-                .into_iter()
-                .filter(|side| side.any_column_refs() && !side.contains_outer())
-                .filter(|side| needs_column(side, filter.input.schema()))
-                .for_each(|key| added.take(key));
-        }
+        take_keys(condition, filter.input.schema(), &mut added)?;
     }
     if added.values.is_empty() {
         return Ok(Transformed::no(LogicalPlan::Filter(filter)));
