@@ -35,6 +35,7 @@ def docs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     parquet.write_table(TABLE[7:], "docs/more/b.parquet")
 
 
+@pytest.mark.slow
 def test_types_and_names_survive_and_only_changed_files_run_again() -> None:
     def save(step: int) -> vivat.Result:
         flow = vivat.table("docs").filter(lambda row: row["id"] % step == 0)
@@ -111,6 +112,7 @@ def test_a_corrupt_table_is_left_out_also_before_a_shuffle() -> None:
     assert [it["input"] for it in saved.failures] == ["docs/bad.parquet"]
 
 
+@pytest.mark.slow
 def test_items_keep_their_order_in_many_processes() -> None:
     found = vivat.items(range(500)).map(lambda number: (number, os.getpid())).collect()
     assert [number for number, _ in found] == list(range(500))
@@ -124,6 +126,7 @@ def test_blobs_have_their_paths_and_bytes() -> None:
     assert vivat.blobs("docs").collect() == [(name, Path(name).read_bytes()) for name in names]
 
 
+@pytest.mark.slow
 def test_flows_and_queries_feed_each_other(cluster: vivat.Cluster) -> None:
     for where in (vivat.Cluster(), cluster):
         counts = where.table("docs").map(lambda row: row["text"]).counts()

@@ -34,6 +34,7 @@ def printed(name: str, *arguments: str) -> Any:
     return ast.literal_eval(subprocess.check_output(words, env=variables, text=True) or "None")
 
 
+@pytest.mark.slow
 def test_monte_carlo_is_as_close_as_a_million_points_are_and_repeats() -> None:
     estimate = printed("monte_carlo.py")
     # This is three standard deviations.

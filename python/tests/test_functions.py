@@ -160,6 +160,7 @@ def test_saved_records_are_lines_with_tabs(tmp_path: Path) -> None:
     assert {(word, int(number)) for word, number in saved.records()} == set(flow.collect())
 
 
+@pytest.mark.slow
 def test_small_counts_are_merged_by_one_task_unless_functions_follow(tmp_path: Path) -> None:
     def parts(flow: Flow[Any], **options: int) -> int:
         place = tmp_path / str(len(list(tmp_path.iterdir())))

@@ -138,6 +138,7 @@ def test_repeated_calls_of_python_make_no_job(near: Masters) -> None:
         lines.map(str.lower).save("out", "text", reuse=True, key="save")
 
 
+@pytest.mark.slow
 def test_forgotten_job_is_run_again_only_if_it_failed_or_differs(tmp_path: Path) -> None:
     delete = ("sql", "delete from 'lake' where id = 1", "--key=delete")
     printed = ("run", "word-count", "in", "--key=printed")

@@ -277,6 +277,7 @@ def test_without_remembered_types_the_table_tells_optional_keys_and_decimals() -
     assert loaded() == [1, 9]
 
 
+@pytest.mark.slow
 def test_ledger_outlasts_checkpoints_its_own_compaction_and_a_vacuum() -> None:
     for number in range(35):
         arrive(number)

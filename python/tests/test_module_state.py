@@ -126,6 +126,7 @@ def draw(item): return [it(item) for it in (default, keyword, closure, bound, Ga
 """
 
 
+@pytest.mark.slow
 def test_generators_that_functions_hold_differ_between_inputs_and_jobs(imported: Importer) -> None:
     def two_jobs() -> list[float]:
         flow = vivat.items(range(6)).flat_map(imported(GENERATORS).draw)

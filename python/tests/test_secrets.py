@@ -123,6 +123,7 @@ def test_variable_of_a_module_stays_behind_and_a_new_value_spoils_no_reuse(
         del sys.modules["keyed"]
 
 
+@pytest.mark.slow
 def test_helper_jobs_and_own_looks_use_the_callers_secret(token: str, store: DistantStore) -> None:
     lake = "keys/lake.toml"
     assert "csv" in run("describe", "s3://b/in.csv", "--secret", lake)

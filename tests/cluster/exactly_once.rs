@@ -49,6 +49,7 @@ fn assert_each_once(cluster: &Cluster, id: &str, fault_at: jiff::Timestamp) -> J
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_keys_lose_and_double_nothing_when_worker_and_leader_die_amid_reduces() {
     let mut cluster = start(RANDOM_KEYS);
     let (id, held) = cluster.amid_reduces(|| submit(&cluster, "off"));

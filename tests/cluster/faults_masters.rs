@@ -188,6 +188,7 @@ fn a_killed_follower_is_noticed_by_no_job_and_changes_no_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_masters_killed_amid_reduces_come_back_to_the_same_job() {
     let mut cluster = Cluster::start(SHAPE);
     let job = many_reduces("out");

@@ -197,6 +197,7 @@ fn a_submission_whose_reply_is_lost_after_its_commit_is_one_job() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_every_link_slow_a_job_is_slow_and_correct() {
     // On slow links masters need longer times: an answer must arrive within a heartbeat.
     let flags = [

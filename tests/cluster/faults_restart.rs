@@ -91,6 +91,7 @@ fn masters_restarted_again_and_again_behind_short_logs_lose_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_far_behind_a_purged_log_is_helped_by_a_snapshot() {
     let mut cluster = start();
     let early = Job {

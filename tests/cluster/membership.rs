@@ -171,6 +171,7 @@ fn cancelled_replacement_leaves_the_seat_to_the_old_master() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn masters_are_added_and_removed_the_leader_too_while_jobs_run() {
     let mut cluster = Cluster::start(SHAPE);
     let job = many_maps("out");

@@ -25,6 +25,7 @@ fn wait_without_a_leader(variables: &[(&str, &str)]) -> (Cluster, Process, HeldT
 }
 
 #[test]
+#[ignore = "slow"]
 fn client_waits_through_an_outage_of_more_than_ten_seconds_and_says_so() {
     let (mut cluster, mut client, held, seats) = wait_without_a_leader(&[]);
     // The second line comes after twelve seconds.

@@ -45,6 +45,7 @@ fn figure(stage: &Value, name: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn exchange_asks_each_holder_a_few_times_however_many_parts_it_has() {
     for slots in [4, 64] {
         let cluster = start(slots);

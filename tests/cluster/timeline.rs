@@ -29,6 +29,7 @@ fn write_inputs(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_attempt_is_forgotten_when_a_worker_and_the_leader_die() {
     let shape = Shape {
         masters: 3,

@@ -212,6 +212,7 @@ fn assert_close_to_the_kernel(job: &JobView, kernel_ms: i64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn processor_time_of_queries_and_commands_is_that_of_the_kernel() {
     const QUERY: &str = "select a, sum(b) from 'rows.csv' group by a";
     const BURN: &str = "i=0; while [ $i -lt 500000 ]; do i=$((i+1)); done";

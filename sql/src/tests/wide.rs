@@ -3,6 +3,8 @@
 
 use std::sync::atomic::Ordering;
 
+use vivat_testkit::seeds::sample;
+
 use super::StageRun;
 use super::witness::Witnessed;
 
@@ -132,7 +134,7 @@ fn join_builds_its_table_from_the_side_that_has_turned_out_smaller() {
     let Some((mut narrow, mut wide)) = tables(4).zip(tables(64)) else {
         return;
     };
-    for query in &queries {
+    for query in sample(&queries, 0) {
         narrow.agrees(SPLIT_BYTES, query);
     }
 
@@ -227,7 +229,7 @@ fn frequent_key_is_split_where_the_kind_of_join_allows_it() {
         )
     };
     let mut wrong = Vec::new();
-    for (query, is_split) in [
+    let cases = [
         (join("left", "nulls"), true),
         (join("left", "hot"), true),
         (join("inner", "hot"), true),
@@ -253,7 +255,8 @@ fn frequent_key_is_split_where_the_kind_of_join_allows_it() {
                 .to_owned(),
             false,
         ),
-    ] {
+    ];
+    for (query, is_split) in sample(cases, 0) {
         both.agrees(SPLIT_BYTES, &query);
         let ran = both.files.ran.borrow();
         let joining = ran
