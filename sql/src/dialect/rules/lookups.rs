@@ -10,6 +10,7 @@
 //!
 //! Other correlated subqueries keep their shape. Only some of their keys become columns.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{AsArray, Int32Array};
@@ -17,12 +18,12 @@ use datafusion::arrow::compute::take;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::common::alias::AliasGenerator;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, Result, exec_err};
 use datafusion::functions_aggregate::expr_fn::{array_agg, first_value};
 use datafusion::functions_nested::expr_fn::array_slice;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, SkipType,
     SortExpr, Subquery, ident, lit,
@@ -41,10 +42,31 @@ pub(crate) fn add_aggregates(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
         .data
         .rewrite_up_with_subqueries(|plan| match &plan {
             LogicalPlan::Subquery(inner) if !inner.outer_ref_columns.is_empty() => {
-                plan.rewrite_up(|part| rename_hidden_keys(part, &names))
+                let shared = shared_names(&plan)?;
+                rename_keys(plan, &shared, &names)?
+                    .transform_data(|plan| plan.rewrite_up(|part| rename_hidden_keys(part, &names)))
             }
             _ => compute_grouped_keys(plan, &names),
         })
+}
+
+/// Returns a column for each name that two keys have, as in `a.k = outer.x and b.k = outer.y`.
+/// DataFusion would compare the first of them twice.
+fn shared_names(subquery: &LogicalPlan) -> Result<Vec<Column>> {
+    let (mut seen, mut shared) = (BTreeSet::new(), Vec::new());
+    subquery.apply(|plan| {
+        if let LogicalPlan::Filter(filter) = plan {
+            let conditions = split_conjunction(&filter.predicate).into_iter();
+            let correlated = conditions.filter(|condition| condition.contains_outer());
+            for key in BTreeSet::from_iter(correlated.flat_map(Expr::column_refs)) {
+                if !seen.insert(&key.name) {
+                    shared.push(Column::new(Some("__any_table"), &key.name));
+                }
+            }
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(shared)
 }
 
 /// Gives the key of `select b.k ... where a.k = outer.k` another name. DataFusion adds the key to
@@ -57,6 +79,7 @@ fn rename_hidden_keys(plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<Lo
     plan.rewrite_children(|rows| rename_keys(rows, &items, names))
 }
 
+/// Renames each key that has the name of an item, but is another column.
 fn rename_keys(
     plan: LogicalPlan,
     items: &[Column],

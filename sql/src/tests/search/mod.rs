@@ -29,7 +29,7 @@ use crate::choices::Rule;
 const SEEDS: u64 = 30;
 /// The gate adds these, in which the rarer rules apply. After a change of the grammar, a run of 300
 /// seeds prints others.
-const SEEDS_OF_RULES: [u64; 5] = [800_348, 800_414, 800_550, 800_671, 801_074];
+const SEEDS_OF_RULES: [u64; 5] = [900_511, 900_554, 900_574, 900_594, 900_715];
 /// From so many seeds on, every rule must apply.
 const RULES_SEEDS: u64 = 1_000;
 /// From so many seeds on, every form of the grammar must occur in a confirmed query.
