@@ -20,16 +20,31 @@ use datafusion::common::{Column, DFSchema, Result, plan_err};
 use datafusion::logical_expr::expr::Exists;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
-    Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, scalar_subquery, when,
+    Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, binary_expr, scalar_subquery,
+    when,
 };
 
 use super::lateral::{has_own, is_lateral};
 use crate::inspect::columns;
 use crate::trees::{RewritePlan, RewriteTree, Rewritten, project};
 
-/// Rewrites a scalar subquery or `exists`. DataFusion gets the latter right unless its `having`
-/// reads the outer row.
+/// Rewrites a scalar subquery, `any`, `all` and `exists`. DataFusion gets the last right unless its
+/// `having` reads the outer row.
 pub(crate) fn in_expressions(expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
+    // DataFusion would make `exists` of it, with a condition that is such a `having`.
+    if let Expr::SetComparison(set) = &expr {
+        if is_total(&set.subquery.subquery) {
+            let total = Expr::ScalarSubquery(set.subquery.clone());
+            return Ok(Transformed::yes(binary_expr(
+                *set.expr.clone(),
+                set.op,
+                total,
+            )));
+        }
+        if has_own(&set.subquery.subquery, &uses_total) {
+            return refusal();
+        }
+    }
     let (Expr::ScalarSubquery(subquery) | Expr::Exists(Exists { subquery, .. })) = &expr else {
         return Ok(Transformed::no(expr));
     };
@@ -57,19 +72,32 @@ pub(crate) fn in_expressions(expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
 pub(crate) fn in_joins(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     let names = AliasGenerator::new();
     plan.rewrite_up_with_subqueries(|plan| {
-        if let LogicalPlan::Join(join) = &plan {
-            if let Some(joined) = having_to_on(join, &names)? {
+        let is_misread = match &plan {
+            LogicalPlan::Join(join) if let Some(joined) = having_to_on(join, &names)? => {
                 return Ok(Transformed::yes(joined.project(columns(&plan))?.build()?));
             }
-            if is_lateral(&join.right) && has_own(&join.right, &works_on_total) {
-                return plan_err!(
-                    "this subquery's use of the outer row is not supported before further steps: \
-                     select only its aggregates, and do the rest in the outer query"
-                );
+            LogicalPlan::Join(join) => is_lateral(&join.right) && has_own(&join.right, &uses_total),
+            // The join above a lateral subquery has not moved its `having` yet.
+            LogicalPlan::Subquery(own) if split(&own.subquery).is_none() => {
+                has_own(&plan, &|part| {
+                    part.contains_outer_reference() && uses_total(part)
+                })
             }
+            _ => false,
+        };
+        if is_misread {
+            refusal()
+        } else {
+            Ok(Transformed::no(plan))
         }
-        Ok(Transformed::no(plan))
     })
+}
+
+fn refusal<T>() -> Result<T> {
+    plan_err!(
+        "this subquery's use of the outer row is not supported before further steps: select only \
+         its aggregates, and do the rest in the outer query"
+    )
 }
 
 /// Returns `None` unless the join's right side is a lateral total with a `having`.
@@ -133,7 +161,7 @@ fn split(subquery: &LogicalPlan) -> Option<(&Projection, &Filter)> {
 }
 
 /// Returns true for an operator like a join or a window. It would miss the totals of no rows.
-fn works_on_total(plan: &LogicalPlan) -> bool {
+fn uses_total(plan: &LogicalPlan) -> bool {
     !is_total(plan) && plan.inputs().into_iter().any(is_total)
 }
 
