@@ -182,6 +182,15 @@ fn as_correlated(expr: &Expr) -> Option<&Subquery> {
 /// Returns what replaces a subquery.
 fn look_up(subquery: &Subquery, names: &AliasGenerator) -> Result<Expr> {
     let with_plan = |plan| Expr::ScalarSubquery(subquery.with_plan(Arc::new(plan)));
+    // DataFusion converts the texts of Parquet above the limit.
+    if let LogicalPlan::Projection(top) = &*subquery.subquery
+        && matches!(*top.input, LogicalPlan::Limit(_))
+        && let Expr::Cast(mut text) = top.expr[0].clone().unalias()
+        && columns(&top.input) == [Expr::clone(&text.expr)]
+    {
+        *text.expr = look_up(&subquery.with_plan(top.input.clone()), names)?;
+        return Ok(Expr::Cast(text));
+    }
     let plan = LogicalPlan::clone(&subquery.subquery);
     let plan = plan
         .rewrite_up(|part| compute_keys(part, names, is_computed))?

@@ -17,19 +17,17 @@ use std::sync::Arc;
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result, plan_err};
-use datafusion::logical_expr::expr::Exists;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
-    Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, binary_expr, scalar_subquery,
-    when,
+    Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, binary_expr, lit,
+    scalar_subquery, when,
 };
 
 use super::lateral::{has_own, is_lateral};
-use crate::inspect::columns;
+use crate::inspect::{columns, needed_rows};
 use crate::trees::{RewritePlan, RewriteTree, Rewritten, project};
 
-/// Rewrites a scalar subquery, `any`, `all` and `exists`. DataFusion gets the last right unless its
-/// `having` reads the outer row.
+/// Rewrites a scalar subquery, `exists`, `any` and `all`.
 pub(crate) fn in_expressions(expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
     // DataFusion would make `exists` of it, with a condition that is such a `having`.
     if let Expr::SetComparison(set) = &expr {
@@ -45,13 +43,17 @@ pub(crate) fn in_expressions(expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
             return refusal();
         }
     }
-    let (Expr::ScalarSubquery(subquery) | Expr::Exists(Exists { subquery, .. })) = &expr else {
-        return Ok(Transformed::no(expr));
+    let rows = match &expr {
+        Expr::ScalarSubquery(subquery) => without_limit(&subquery.subquery),
+        Expr::Exists(test) => without_limit(&test.subquery.subquery),
+        _ => return Ok(Transformed::no(expr)),
     };
-    let is_scalar = matches!(expr, Expr::ScalarSubquery(_));
-    let parts = split(&subquery.subquery);
-    let parts = parts.filter(|(_, having)| is_scalar || having.predicate.contains_outer());
-    let Some((selected, having)) = parts else {
+    if let Expr::Exists(test) = &expr
+        && is_total(rows)
+    {
+        return Ok(Transformed::yes(lit(!test.negated)));
+    }
+    let Some((selected, having)) = split(rows) else {
         return Ok(Transformed::no(expr));
     };
     let look_up = |column| {
@@ -66,6 +68,16 @@ pub(crate) fn in_expressions(expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
         Expr::Exists(_) => condition.is_true(),
         _ => when(condition, outside(&selected.expr[0], schema, look_up)?).end()?,
     }))
+}
+
+/// Skips a limit that would keep the one row of a total.
+fn without_limit(plan: &LogicalPlan) -> &LogicalPlan {
+    match plan {
+        LogicalPlan::Limit(limit) if limit.skip.is_none() && needed_rows(limit) > Some(0) => {
+            &limit.input
+        }
+        _ => plan,
+    }
 }
 
 /// Rewrites lateral subqueries, and refuses the other uses of a total that would give wrong rows.
