@@ -83,8 +83,11 @@ fn is_guarded(copies: &Copies) -> bool {
 }
 
 fn saves_work(copies: &Copies, chooser: &Chooser, optimize: Optimize<'_>) -> bool {
+    if copies.filtered == copies.count {
+        return false;
+    }
     let read_rows = read_rows(&copies.plan, chooser);
-    if copies.filtered == copies.count || read_rows < READ_ROWS_MIN {
+    if read_rows < READ_ROWS_MIN {
         return false;
     }
     // Only the optimizer finds the keys of joins, which an estimate needs.

@@ -73,11 +73,10 @@ fn window_keys(call: &mut Expr) -> Vec<(&mut Expr, bool)> {
     match call {
         Expr::Alias(alias) => window_keys(&mut alias.expr),
         Expr::WindowFunction(call) => {
-            let (partition, order) = (&mut call.params.partition_by, &mut call.params.order_by);
-            let partition = partition.iter_mut().map(|key| (key, true));
-            partition
-                .chain(order.iter_mut().map(|key| (&mut key.expr, false)))
-                .collect()
+            let params = &mut call.params;
+            let partition = params.partition_by.iter_mut().map(|key| (key, true));
+            let order = params.order_by.iter_mut().map(|key| (&mut key.expr, false));
+            partition.chain(order).collect()
         }
         _ => Vec::new(),
     }

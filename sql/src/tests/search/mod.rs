@@ -31,7 +31,7 @@ const SEEDS: u64 = 30;
 /// seeds prints others.
 const SEEDS_OF_RULES: [u64; 5] = [900_511, 900_554, 900_574, 900_594, 900_715];
 /// From so many seeds on, every rule must apply.
-const RULES_SEEDS: u64 = 1_000;
+const COUNTED_SEEDS_MIN: u64 = 80;
 /// From so many seeds on, every form of the grammar must occur in a confirmed query.
 const LONG_RUN_SEEDS: u64 = 20_000;
 /// So many failures with the same first words are shrunk.
@@ -51,7 +51,8 @@ fn no_plan_changes_the_answer_of_a_random_query() {
     };
     let mut counts = Counts::default();
     let mut faults = BTreeMap::<FaultKind, Vec<u64>>::new();
-    for seed in seeds.chain(SEEDS_OF_RULES.into_iter().filter(|_| is_gate)) {
+    let added_seeds: &[u64] = if is_gate { &SEEDS_OF_RULES } else { &[] };
+    for seed in seeds.chain(added_seeds.iter().copied()) {
         let case = Case::draw(seed);
         let fault = match judges.judge(&case) {
             Ok(verdict) => {
@@ -89,7 +90,7 @@ fn no_plan_changes_the_answer_of_a_random_query() {
     println!("{counts}");
     assert!(faults.is_empty(), "the seeds of each fault: {faults:?}");
 
-    if is_gate || all >= RULES_SEEDS {
+    if is_gate || all >= COUNTED_SEEDS_MIN {
         let count = |event| counts.events.get(event).copied().unwrap_or_default();
         assert!(count("has rows") * 2 > all, "most answers must have rows");
         assert!(count("has stages") * 4 > all, "too few plans have stages");
