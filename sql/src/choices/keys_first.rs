@@ -52,18 +52,13 @@ pub(crate) fn narrow_limited_joins(
     }
 
     let rewriter = Rewriter { chooser, state };
-    plan.rewrite_up(|mut plan| {
-        let filtered = match taken_rows(&plan) {
-            Some((rows, input)) => rewriter.filtered_input(&plan, input, rows)?,
-            None => None,
-        };
-        let has_changed = filtered.is_some();
-        match (&mut plan, filtered) {
-            (LogicalPlan::Sort(sort), Some(input)) => sort.input = input,
-            (LogicalPlan::Limit(limit), Some(input)) => limit.input = input,
-            _ => {}
+    plan.rewrite_up(|plan| {
+        if let Some((rows, input)) = taken_rows(&plan)
+            && let Some(filtered) = rewriter.filtered_input(&plan, input, rows)?
+        {
+            return plan.rewrite_children(|_| Ok(Transformed::yes(LogicalPlan::clone(&filtered))));
         }
-        Ok(Transformed::new_transformed(plan, has_changed))
+        Ok(Transformed::no(plan))
     })
 }
 

@@ -28,18 +28,17 @@ use parking_lot::Mutex;
 use vivat_shared::shown::thousands;
 
 pub(crate) use self::estimate::Estimate;
-use self::estimate::{CommonTables, Estimator};
+use self::estimate::Estimator;
 pub(crate) use self::samples::Samples;
 use self::switches::Switch;
 pub(crate) use self::switches::{Rule, Switches};
-use crate::source::{SampledCounts, Table};
+use crate::source::SampledCounts;
 
 /// Gives the rules of one plan their switches and estimates, and collects their choices.
 #[derive(Debug, Default)]
 pub(crate) struct Chooser {
     switches: Switches,
-    samples: Samples,
-    common_tables: CommonTables,
+    estimator: Estimator,
     lines: Mutex<Vec<String>>,
 }
 
@@ -47,7 +46,7 @@ impl Chooser {
     pub(crate) fn new(switches: Switches, samples: Samples) -> Self {
         Self {
             switches,
-            samples,
+            estimator: Estimator::new(samples),
             ..Self::default()
         }
     }
@@ -59,7 +58,7 @@ impl Chooser {
         let mut state = state.write();
         state.config_mut().set_extension(chooser.clone());
         let counts = SampledCounts(Box::new(move |table, column| {
-            chooser.sampled_distinct(table, column)
+            chooser.estimator.sampled_distinct(table, column)
         }));
         state.config_mut().set_extension(Arc::new(counts));
     }
@@ -93,23 +92,12 @@ impl Chooser {
 
     /// Estimates the output of a plan. In the plan attempt, this may read samples.
     pub(crate) fn estimate(&self, plan: &LogicalPlan) -> Estimate {
-        let estimator = Estimator {
-            samples: &self.samples,
-            common_tables: &self.common_tables,
-        };
-        estimator.estimate(plan)
+        self.estimator.estimate(plan)
     }
 
     /// Lets the estimates for parts of a plan see the materialized tables around them.
     pub(crate) fn add_common_tables(&self, plan: &LogicalPlan) -> Result<()> {
-        self.common_tables.add_all(plan)
-    }
-
-    /// Returns the distinct values of a column, if some rule has needed a sample of it.
-    fn sampled_distinct(&self, table: &Table, column: &str) -> Option<usize> {
-        estimate::sampled_distinct(&self.samples, table, column)?
-            .try_into()
-            .ok()
+        self.estimator.add_common_tables(plan)
     }
 
     /// Records a choice for `explain`.

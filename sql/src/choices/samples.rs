@@ -14,7 +14,8 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::physical_expr::create_physical_expr;
+use datafusion::physical_expr::create_physical_exprs;
+use datafusion::physical_expr_common::utils::evaluate_expressions_to_arrays;
 use datafusion::physical_plan::ExecutionPlan;
 use futures_util::TryStreamExt;
 use parking_lot::Mutex;
@@ -131,17 +132,8 @@ impl SampleReader {
             .filter(|batch| batch.num_rows() > 0)?;
         let schema = DFSchema::try_from(batch.schema()).ok()?;
         let (properties, context) = (ExecutionProps::new(), PhysicalPlanningContext::default());
-        exprs
-            .iter()
-            .map(|expr| {
-                let physical = create_physical_expr(expr, &schema, &properties, &context).ok()?;
-                physical
-                    .evaluate(&batch)
-                    .ok()?
-                    .into_array(batch.num_rows())
-                    .ok()
-            })
-            .collect()
+        let physical = create_physical_exprs(exprs, &schema, &properties, &context).ok()?;
+        evaluate_expressions_to_arrays(&physical, &batch).ok()
     }
 
     fn sample(&mut self, table: &Table, columns: Vec<usize>) -> Option<RecordBatch> {

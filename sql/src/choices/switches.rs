@@ -9,20 +9,14 @@ const VARIABLE: &str = "VIVAT_PLAN_RULES";
 
 /// A rewrite that changes the cost of a query, but not its answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "kebab-case")]
 pub(crate) enum Rule {
-    #[display("shared-with")]
     SharedWith,
-    #[display("join-order")]
     JoinOrder,
-    #[display("range-index")]
     RangeIndex,
-    #[display("rollup-once")]
     RollupOnce,
-    #[display("or-union")]
     OrUnion,
-    #[display("distinct-pairs")]
     DistinctPairs,
-    #[display("keys-first")]
     KeysFirst,
 }
 

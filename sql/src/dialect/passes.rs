@@ -46,8 +46,8 @@ use super::rules::{
     constant_filters, correlated_in, day_shifts, decimals, distinct_keys, durations, extremes,
     group_keys, grouping_sets, guards, inherited_order, integers, join_keys, join_orders, joins,
     lateral, like_pieces, logarithms, lookups, lost_orders, mixed_orders, moving_frames, multisets,
-    nan, nested_order, nested_totals, operands, ordered_lists, random_keys, result_names, running,
-    shifted_sums, sort_columns, times, totals, zeros,
+    nan, nested_order, nested_totals, operands, ordered_lists, result_names, running, scan_schemas,
+    shifted_sums, sort_columns, sort_keys, times, totals, zeros,
 };
 use super::syntax::names::Spellings;
 use super::syntax::rewrite::volatile::VolatileTables;
@@ -276,7 +276,7 @@ pub(crate) fn add_analyzer_rules(session: &mut SessionContext) -> Result<()> {
     // `answers.slt`
     add("nested_order", nested_order::in_operators);
     // Computes a key like `random()` once. It precedes `inherit_order`, too. `answers.slt`
-    add("random_keys", random_keys::compute_once);
+    add("sort_keys", sort_keys::compute_once);
     // Makes 0 and -0 one value in sorts. `search/mod.rs`
     add("one_zero", zeros::in_sorts);
     // Hands the order of a subquery to calls like `first`. It follows `aggregate_lookups`, which
@@ -529,6 +529,12 @@ pub(crate) fn physical_rules(tuning: Tuning) -> Vec<Arc<dyn PhysicalOptimizerRul
 
     // Sorts a union again whose order DataFusion has lost. `answers.slt`
     rules.push(hooks::physical("restore_orders", lost_orders::restore));
+    // Lets a nested loop join read a materialized table. It follows the rules that would drop its
+    // projections. `shared_with.slt`
+    rules.push(hooks::physical(
+        "project_scans",
+        scan_schemas::project_scans,
+    ));
     // Computes the subqueries of a materialized table before its readers. `shared_with.slt`
     rules.push(hooks::physical("subqueries_in_turn", subqueries_in_turn));
     rules

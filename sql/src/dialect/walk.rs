@@ -117,6 +117,11 @@ pub(super) fn for_each_expr(tree: &mut impl VisitMut, change: impl FnMut(&mut Ex
     let _ = visit_mut(tree, &mut ChangeExpr(change));
 }
 
+/// Shows each table of each `from` in a tree, before the tables within it.
+pub(super) fn for_each_table(tree: &impl Visit, read: impl FnMut(&TableFactor)) {
+    let _ = visit(tree, &mut ReadTable(read));
+}
+
 struct FindExpr<F>(F);
 
 impl<F: FnMut(&Expr) -> bool> Visitor for FindExpr<F> {
@@ -134,6 +139,15 @@ struct ChangeExpr<F>(F);
 impl<F: FnMut(&mut Expr)> VisitorMut for ChangeExpr<F> {
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         (self.0)(expr);
+        ControlFlow::Continue(())
+    }
+}
+
+struct ReadTable<F>(F);
+
+impl<F: FnMut(&TableFactor)> Visitor for ReadTable<F> {
+    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
+        (self.0)(table);
         ControlFlow::Continue(())
     }
 }

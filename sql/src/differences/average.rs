@@ -2,14 +2,14 @@
 //!
 //! A rewrite to `sum(x) / count(x)` would be shorter, but would change the plans of subqueries.
 
-use datafusion::arrow::array::{ArrayRef, BooleanArray};
+use datafusion::arrow::array::ArrayRef;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, EmitTo, GroupsAccumulator};
 
 use super::kinds::Difference::DecimalAverage;
 use super::values::is_average_cut;
-use crate::functions::adapters::Accumulators;
+use crate::functions::adapters::{Accumulators, with_evaluation};
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct WatchedAverage;
@@ -23,9 +23,19 @@ impl Accumulators for WatchedAverage {
         original: &AggregateUDF,
         call: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn GroupsAccumulator>> {
-        Ok(Box::new(Groups {
-            open: original.create_groups_accumulator(call.clone())?,
-            finished: original.create_groups_accumulator(call)?,
+        let open = original.create_groups_accumulator(call.clone())?;
+        // Reading a state takes it out of `open`, so this one makes the averages of it.
+        let mut finished = original.create_groups_accumulator(call)?;
+        Ok(with_evaluation(open, move |open, groups| {
+            if DecimalAverage.is_noted() {
+                return open.evaluate(groups);
+            }
+            let state = open.state(groups)?;
+            DecimalAverage.note_if(|| is_average_cut(&state).unwrap_or(false));
+
+            let groups = Vec::from_iter(0..state[0].len());
+            finished.merge_batch(&state, &groups, groups.len())?;
+            finished.evaluate(EmitTo::All)
         }))
     }
 }
@@ -68,55 +78,5 @@ impl Accumulator for OneGroup {
 
     fn size(&self) -> usize {
         self.0.size()
-    }
-}
-
-struct Groups {
-    open: Box<dyn GroupsAccumulator>,
-    /// Reading a state takes it out of `open`, so this one makes the averages of it.
-    finished: Box<dyn GroupsAccumulator>,
-}
-
-impl GroupsAccumulator for Groups {
-    fn evaluate(&mut self, groups: EmitTo) -> Result<ArrayRef> {
-        if DecimalAverage.is_noted() {
-            return self.open.evaluate(groups);
-        }
-        let state = self.open.state(groups)?;
-        DecimalAverage.note_if(|| is_average_cut(&state).unwrap_or(false));
-
-        let groups = Vec::from_iter(0..state[0].len());
-        self.finished.merge_batch(&state, &groups, groups.len())?;
-        self.finished.evaluate(EmitTo::All)
-    }
-
-    fn update_batch(
-        &mut self,
-        values: &[ArrayRef],
-        groups: &[usize],
-        filter: Option<&BooleanArray>,
-        total: usize,
-    ) -> Result<()> {
-        self.open.update_batch(values, groups, filter, total)
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
-        self.open.merge_batch(states, groups, total)
-    }
-
-    fn convert_to_state(
-        &self,
-        values: &[ArrayRef],
-        filter: Option<&BooleanArray>,
-    ) -> Result<Vec<ArrayRef>> {
-        self.open.convert_to_state(values, filter)
-    }
-
-    fn state(&mut self, groups: EmitTo) -> Result<Vec<ArrayRef>> {
-        self.open.state(groups)
-    }
-
-    fn size(&self) -> usize {
-        self.open.size()
     }
 }

@@ -5,7 +5,7 @@
 //! A watch costs nothing once it has found a value.
 //!
 //! A watch is a call, and DataFusion plans calls differently from casts and operators. `disguise`
-//! makes up for that, and so do the dialect's rules for keys (`join_keys`, `lookups`).
+//! makes up for that, and so do the dialect's rules for keys (`join_keys`, `correlated_keys`).
 //! The search of queries has watched expressions in each of those places.
 
 mod average;

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::Arc;
 
+use datafusion::arrow::array::{ArrayRef, BooleanArray};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result;
 use datafusion::logical_expr::function::{
@@ -12,14 +13,19 @@ use datafusion::logical_expr::function::{
 };
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, ColumnarValue, Documentation, GroupsAccumulator,
-    ReversedUDAF, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    Accumulator, AggregateUDF, AggregateUDFImpl, ColumnarValue, Documentation, EmitTo,
+    GroupsAccumulator, ReversedUDAF, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
 };
 
 /// The body of a scalar function. Calls with equal bodies and arguments are one expression.
 pub(crate) trait Computation: Debug + Eq + Hash + Send + Sync + Sized + 'static {
     /// Computes a batch of rows.
     fn compute(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue>;
+
+    /// Returns the types to which the arguments are cast, if the signature is user-defined.
+    fn coerce_types(given: &[DataType]) -> Result<Vec<DataType>> {
+        Ok(given.to_vec())
+    }
 
     /// Returns the function, whose result always has one type.
     fn into_function(self, name: &str, signature: Signature, result: DataType) -> ScalarUDF {
@@ -47,6 +53,10 @@ impl<C: Computation> ScalarUDFImpl for Scalar<C> {
 
     fn signature(&self) -> &Signature {
         &self.signature
+    }
+
+    fn coerce_types(&self, given: &[DataType]) -> Result<Vec<DataType>> {
+        C::coerce_types(given)
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
@@ -152,5 +162,60 @@ impl<A: Accumulators> AggregateUDFImpl for Wrapped<A> {
         call: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn GroupsAccumulator>> {
         A::for_groups(&self.original, call)
+    }
+}
+
+/// Returns an accumulator that works like `collector`, except that `evaluate` makes its results.
+pub(crate) fn with_evaluation(
+    collector: Box<dyn GroupsAccumulator>,
+    evaluate: impl FnMut(&mut dyn GroupsAccumulator, EmitTo) -> Result<ArrayRef> + Send + 'static,
+) -> Box<dyn GroupsAccumulator> {
+    Box::new(Groups {
+        collector,
+        evaluate,
+    })
+}
+
+struct Groups<E> {
+    collector: Box<dyn GroupsAccumulator>,
+    evaluate: E,
+}
+
+impl<E> GroupsAccumulator for Groups<E>
+where
+    E: FnMut(&mut dyn GroupsAccumulator, EmitTo) -> Result<ArrayRef> + Send + 'static,
+{
+    fn evaluate(&mut self, groups: EmitTo) -> Result<ArrayRef> {
+        (self.evaluate)(self.collector.as_mut(), groups)
+    }
+
+    fn update_batch(
+        &mut self,
+        values: &[ArrayRef],
+        groups: &[usize],
+        filter: Option<&BooleanArray>,
+        total: usize,
+    ) -> Result<()> {
+        self.collector.update_batch(values, groups, filter, total)
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
+        self.collector.merge_batch(states, groups, total)
+    }
+
+    fn state(&mut self, groups: EmitTo) -> Result<Vec<ArrayRef>> {
+        self.collector.state(groups)
+    }
+
+    fn convert_to_state(
+        &self,
+        values: &[ArrayRef],
+        filter: Option<&BooleanArray>,
+    ) -> Result<Vec<ArrayRef>> {
+        self.collector.convert_to_state(values, filter)
+    }
+
+    fn size(&self) -> usize {
+        self.collector.size()
     }
 }

@@ -1,6 +1,6 @@
 //! Multiplies and divides intervals, and measures them.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use datafusion::arrow::array::{AsArray, Decimal128Array, IntervalMonthDayNanoArray};
 use datafusion::arrow::compute::kernels::cast::num_cast;
@@ -16,45 +16,42 @@ use super::scalar;
 
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 pub(crate) const NANOSECONDS_PER_DAY: i64 = 86_400_000_000_000;
+const NANOSECONDS: DataType = DataType::Decimal128(38, 0);
 
-/// Calls are equal only if they share the function, and `group by` compares them.
-static TIMES: LazyLock<ScalarUDF> = LazyLock::new(|| {
-    let operands = vec![INTERVAL, DataType::Int64];
-    scalar("interval_times", operands, INTERVAL, multiply)
-});
-
-static SCALED: LazyLock<ScalarUDF> = LazyLock::new(|| {
-    let operands = vec![INTERVAL, DataType::Float64];
-    let function = |operands: &[_]| scale(operands, |count, factor| count * factor);
-    scalar("interval_scaled", operands, INTERVAL, function)
-});
-
-static DIVIDED: LazyLock<ScalarUDF> = LazyLock::new(|| {
-    let operands = vec![INTERVAL, DataType::Float64];
-    let function = |operands: &[_]| scale(operands, |count, divisor| count / divisor);
-    scalar("interval_divided", operands, INTERVAL, function)
-});
+const SCALED: &str = "interval_scaled";
+const DIVIDED: &str = "interval_divided";
+pub(crate) const GUESSED_DAYS: &str = "interval_guessed_days";
 
 /// Multiplies an interval or a duration. With an integer, the product is exact.
 pub(crate) fn times(interval: Expr, factor: Expr, factor_type: &DataType) -> Expr {
-    let interval = cast(interval, INTERVAL);
     if factor_type.is_integer() {
-        TIMES.call(vec![interval, cast(factor, DataType::Int64)])
+        let operands = vec![INTERVAL, DataType::Int64];
+        scalar("interval_times", operands, INTERVAL, multiply).call(vec![
+            cast(interval, INTERVAL),
+            cast(factor, DataType::Int64),
+        ])
     } else {
-        SCALED.call(vec![interval, cast(factor, DataType::Float64)])
+        scaling_call(SCALED, [interval, factor], |count, factor| count * factor)
     }
 }
 
 pub(crate) fn divided(interval: Expr, divisor: Expr) -> Expr {
-    DIVIDED.call(vec![
+    scaling_call(DIVIDED, [interval, divisor], |count, divisor| {
+        count / divisor
+    })
+}
+
+fn scaling_call(name: &str, [interval, number]: [Expr; 2], apply: fn(f64, f64) -> f64) -> Expr {
+    let compute = move |operands: &[_]| scale(operands, apply);
+    scalar(name, vec![INTERVAL, DataType::Float64], INTERVAL, compute).call(vec![
         cast(interval, INTERVAL),
-        cast(divisor, DataType::Float64),
+        cast(number, DataType::Float64),
     ])
 }
 
 /// Returns true if a function can make hours of whole days.
 pub(crate) fn makes_fractions(function: &ScalarUDF) -> bool {
-    *function == *SCALED || *function == *DIVIDED
+    matches!(function.name(), SCALED | DIVIDED)
 }
 
 fn scale(operands: &[ColumnarValue], apply: fn(f64, f64) -> f64) -> Result<ColumnarValue> {
@@ -119,13 +116,10 @@ fn product(interval: IntervalMonthDayNano, factor: i64) -> Option<IntervalMonthD
     ))
 }
 
-static LENGTH: LazyLock<ScalarUDF> =
-    LazyLock::new(|| scalar("interval_length", vec![INTERVAL], NANOSECONDS, measure));
-const NANOSECONDS: DataType = DataType::Decimal128(38, 0);
-
 /// Returns the nanoseconds of an interval or a duration. A month has 30 days, as in PostgreSQL.
 pub(crate) fn length(interval: Expr) -> Expr {
-    LENGTH.call(vec![cast(interval, INTERVAL)])
+    scalar("interval_length", vec![INTERVAL], NANOSECONDS, measure)
+        .call(vec![cast(interval, INTERVAL)])
 }
 
 fn measure(operands: &[ColumnarValue]) -> Result<ColumnarValue> {
@@ -140,22 +134,15 @@ fn measure(operands: &[ColumnarValue]) -> Result<ColumnarValue> {
     )))
 }
 
-static WITH_DAYS: LazyLock<ScalarUDF> =
-    LazyLock::new(|| scalar("interval_with_days", vec![INTERVAL], INTERVAL, carry_days));
-
 /// Makes a day of each 24 hours of a duration.
 pub(crate) fn with_days(duration: Expr) -> Expr {
-    WITH_DAYS.call(vec![cast(duration, INTERVAL)])
+    let function = scalar("interval_with_days", vec![INTERVAL], INTERVAL, carry_days);
+    function.call(vec![cast(duration, INTERVAL)])
 }
-
-pub(crate) const GUESSED_DAYS: &str = "interval_guessed_days";
-
-static WITH_GUESSED_DAYS: LazyLock<ScalarUDF> =
-    LazyLock::new(|| scalar(GUESSED_DAYS, vec![INTERVAL], INTERVAL, carry_days));
 
 /// Does the same for an interval that DuckDB may split in another way. The call gets a remark.
 pub(crate) fn with_guessed_days(interval: Expr) -> Expr {
-    WITH_GUESSED_DAYS.call(vec![cast(interval, INTERVAL)])
+    scalar(GUESSED_DAYS, vec![INTERVAL], INTERVAL, carry_days).call(vec![cast(interval, INTERVAL)])
 }
 
 fn carry_days(operands: &[ColumnarValue]) -> Result<ColumnarValue> {

@@ -56,11 +56,9 @@ const OF_PLANNER: [&str; 3] = ["make_map", "unnest", "unnest_outer"];
 pub(crate) static KINDS: LazyLock<HashMap<String, FunctionKind>> = LazyLock::new(|| {
     let mut kinds = HashMap::from(OF_PLANNER.map(|name| (name.to_owned(), FunctionKind::Scalar)));
     let mut add = |name: &str, aliases: &[String], kind| {
-        kinds.extend(
-            all_names(name, aliases)
-                .into_iter()
-                .map(|name| (name, kind)),
-        );
+        for name in all_names(name, aliases) {
+            kinds.insert(name, kind);
+        }
     };
     for function in Defaults::default_higher_order_functions() {
         add(

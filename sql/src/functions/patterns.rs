@@ -1,13 +1,11 @@
 //! Patterns of dates. DataFusion has those of the crate chrono, and copies all else to its result.
 
-use std::sync::LazyLock;
-
 use chrono::format::{Item, StrftimeItems};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, Result};
-use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, cast};
+use datafusion::logical_expr::{ColumnarValue, Expr, cast};
 
-use super::{LastParsed, scalar, texts_of};
+use super::{LastParsed, all_texts, scalar};
 
 /// DataFusion's patterns for durations.
 pub(crate) const OF_DURATIONS: [&str; 2] = ["ISO8601", "pretty"];
@@ -21,24 +19,17 @@ const FOREIGN: &[(&str, &str)] = &[
     ("pm", "%p"), ("iw", "%V"),
 ];
 
-static CHECKED: LazyLock<ScalarUDF> = LazyLock::new(|| {
-    let operands = vec![DataType::Utf8];
-    scalar("checked_pattern", operands, DataType::Utf8, check_all)
-});
-
 /// Returns a computed pattern of `to_char` that fails the query if [`check`] refuses a value of it.
 pub(crate) fn checked(pattern: Expr) -> Expr {
-    CHECKED.call(vec![cast(pattern, DataType::Utf8)])
+    let operands = vec![DataType::Utf8];
+    let function = scalar("checked_pattern", operands, DataType::Utf8, check_all);
+    function.call(vec![cast(pattern, DataType::Utf8)])
 }
 
 fn check_all(arguments: &[ColumnarValue]) -> Result<ColumnarValue> {
-    let rows = match &arguments[0] {
-        ColumnarValue::Array(patterns) => patterns.len(),
-        ColumnarValue::Scalar(_) => 1,
-    };
-    let patterns = texts_of(&arguments[0], rows)?;
+    let texts = all_texts(arguments)?;
     let mut last = LastParsed(None);
-    for pattern in patterns.iter().flatten() {
+    for pattern in texts[0].iter().flatten() {
         if !pattern.is_empty() && !OF_DURATIONS.contains(&pattern) {
             last.get(pattern, |pattern| {
                 check(pattern, "to_char").map_err(DataFusionError::Execution)

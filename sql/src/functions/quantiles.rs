@@ -6,16 +6,16 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    ArrayRef, ArrowNativeTypeOp, ArrowPrimitiveType, AsArray, BooleanArray, PrimitiveArray,
+    ArrayRef, ArrowNativeTypeOp, ArrowPrimitiveType, AsArray, PrimitiveArray,
 };
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, i256};
 use datafusion::common::{Result, ScalarValue, exec_err};
 use datafusion::functions_aggregate::median::median_udaf;
 use datafusion::functions_aggregate::percentile_cont::percentile_cont_udaf;
 use datafusion::logical_expr::function::AccumulatorArgs;
-use datafusion::logical_expr::{Accumulator, AggregateUDF, EmitTo, GroupsAccumulator};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, GroupsAccumulator};
 
-use super::adapters::Accumulators;
+use super::adapters::{Accumulators, with_evaluation};
 
 /// Shares are typed with few places, so most weights are whole millionths.
 const MILLION: f64 = 1e6;
@@ -50,9 +50,8 @@ impl Accumulators for Quantile {
     ) -> Result<Box<dyn GroupsAccumulator>> {
         let collector = original.create_groups_accumulator(call.clone())?;
         Ok(match Selector::new(&call) {
-            Some(selector) => Box::new(Groups {
-                collector,
-                selector,
+            Some(selector) => with_evaluation(collector, move |collector, groups| {
+                Ok(selector.select(collector.state(groups)?)?.quantiles)
             }),
             None => collector,
         })
@@ -115,48 +114,6 @@ impl Accumulator for OneGroup {
         size_of::<Self>()
             + self.collector.size()
             + taken.map_or(0, |values| values.get_array_memory_size())
-    }
-}
-
-struct Groups {
-    collector: Box<dyn GroupsAccumulator>,
-    selector: Selector,
-}
-
-impl GroupsAccumulator for Groups {
-    fn evaluate(&mut self, groups: EmitTo) -> Result<ArrayRef> {
-        let state = self.collector.state(groups)?;
-        Ok(self.selector.select(state)?.quantiles)
-    }
-
-    fn update_batch(
-        &mut self,
-        values: &[ArrayRef],
-        groups: &[usize],
-        filter: Option<&BooleanArray>,
-        total: usize,
-    ) -> Result<()> {
-        self.collector.update_batch(values, groups, filter, total)
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
-        self.collector.merge_batch(states, groups, total)
-    }
-
-    fn state(&mut self, groups: EmitTo) -> Result<Vec<ArrayRef>> {
-        self.collector.state(groups)
-    }
-
-    fn convert_to_state(
-        &self,
-        values: &[ArrayRef],
-        filter: Option<&BooleanArray>,
-    ) -> Result<Vec<ArrayRef>> {
-        self.collector.convert_to_state(values, filter)
-    }
-
-    fn size(&self) -> usize {
-        self.collector.size()
     }
 }
 

@@ -7,43 +7,32 @@ use datafusion::arrow::array::{ArrayRef, AsArray, ListBuilder, StringBuilder};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{Result, ScalarValue, exec_datafusion_err, plan_err};
 use datafusion::logical_expr::{
-    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, Signature, Volatility,
 };
 use regex::Regex;
 
+use super::adapters::Computation;
 use super::{LastParsed, all_texts, scalar, texts_of};
 
 pub(super) fn functions() -> [ScalarUDF; 2] {
-    [false, true].map(|finds_all| {
+    let texts = DataType::new_list(DataType::Utf8, true);
+    [
+        ("regexp_extract", false, DataType::Utf8),
+        ("regexp_extract_all", true, texts),
+    ]
+    .map(|(name, finds_all, result)| {
         let signature = Signature::user_defined(Volatility::Immutable);
-        RegexpExtract {
-            finds_all,
-            signature,
-        }
-        .into()
+        RegexpExtract { finds_all }.into_function(name, signature, result)
     })
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct RegexpExtract {
     finds_all: bool,
-    signature: Signature,
 }
 
-impl ScalarUDFImpl for RegexpExtract {
-    fn name(&self) -> &str {
-        if self.finds_all {
-            "regexp_extract_all"
-        } else {
-            "regexp_extract"
-        }
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn coerce_types(&self, given: &[DataType]) -> Result<Vec<DataType>> {
+impl Computation for RegexpExtract {
+    fn coerce_types(given: &[DataType]) -> Result<Vec<DataType>> {
         match given {
             [_, _] => Ok(given.to_vec()),
             [text, pattern, group] if group.is_integer() => {
@@ -53,15 +42,7 @@ impl ScalarUDFImpl for RegexpExtract {
         }
     }
 
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(if self.finds_all {
-            DataType::new_list(DataType::Utf8, true)
-        } else {
-            DataType::Utf8
-        })
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    fn compute(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let rows = call.number_rows;
         let texts = texts_of(&call.args[0], rows)?;
         let patterns = texts_of(&call.args[1], rows)?;

@@ -41,6 +41,7 @@ power: n ^ 2 from t
 list_sort: list_sort([n, gap]) from t
 substr: substr(word, -2) from t
 wildcards: word similar to 'c%' from t
+wildcards: word similar to ('c%') from t
 backslash: 'a_b' like 'a\_b'
 ASCII: regexp_extract(word, '\w+') from t
 an interval: seen + interval 1.5 day from t

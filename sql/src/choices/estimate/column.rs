@@ -7,15 +7,15 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, ExprSchemable, ident};
 
+use super::Estimate;
 use super::profile::{Profile, Range, number};
-use super::{Estimate, whole};
 use crate::choices::samples::{Measure, Samples};
 use crate::differences::is_watch;
 use crate::source::Table;
 use crate::trees::RewriteTree;
 
 /// The name of the measurement that gives a [`Profile`].
-const PROFILE: &str = "profile";
+pub(super) const PROFILE: &str = "profile";
 /// A larger expression is not measured. Each projection on the way could double its size.
 const FORMULA_NODES_MAX: usize = 200;
 
@@ -202,16 +202,6 @@ impl Formulas {
             .samples
             .measure(name, &self.scan.table, &self.exprs, measure)
     }
-}
-
-/// Returns the distinct values of a column, if a sample of it has been measured.
-pub(in crate::choices) fn sampled_distinct(
-    samples: &Samples,
-    table: &Table,
-    column: &str,
-) -> Option<u64> {
-    let figures = samples.known(PROFILE, table, &[ident(column)])?;
-    Some(whole(Profile::from_figures(&figures).distinct))
 }
 
 fn is_measurable(expr: &Expr) -> bool {

@@ -13,9 +13,8 @@ use std::sync::Arc;
 use datafusion::common::DFSchemaRef;
 use datafusion::logical_expr::Expr;
 
-pub(super) use self::column::sampled_distinct;
 use self::column::{ColumnEstimate, Formulas, Source};
-pub(super) use self::operators::{CommonTables, Estimator};
+pub(super) use self::operators::Estimator;
 use self::profile::{Profile, distinct_rows};
 
 /// Products of many tables stay finite with this bound.

@@ -9,13 +9,14 @@ use datafusion::datasource::source_as_provider;
 use datafusion::functions_table::generate_series::{GenerateSeriesTable, GenericSeriesState};
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{
-    Aggregate, Expr, FetchType, Join, LogicalPlan, MaterializedCtePlan, TableScan, Union,
+    Aggregate, Expr, Join, LogicalPlan, MaterializedCte, MaterializedCteId, MaterializedCtePlan,
+    TableScan, Union, ident,
 };
 use parking_lot::Mutex;
 
-use super::Estimate;
-use super::column::{ColumnEstimate, ScannedTable, Source};
+use super::column::{ColumnEstimate, PROFILE, ScannedTable, Source};
 use super::profile::Profile;
+use super::{Estimate, whole};
 use crate::choices::Samples;
 use crate::source::Table;
 
@@ -26,9 +27,12 @@ const LIST_ITEMS: f64 = 4.0;
 /// At least this share of rows is taken to pass an anti join.
 const UNMATCHED_SHARE_MIN: f64 = 0.2;
 
-/// The materialized tables of a query by their ids, which is all that their scans have.
 #[derive(Debug, Default)]
-pub(in crate::choices) struct CommonTables(Mutex<BTreeMap<u64, Arc<CommonTable>>>);
+pub(in crate::choices) struct Estimator {
+    samples: Samples,
+    /// The materialized tables of a query by their ids, which is all that their scans have.
+    common_tables: Mutex<BTreeMap<MaterializedCteId, Arc<CommonTable>>>,
+}
 
 #[derive(Debug)]
 struct CommonTable {
@@ -36,33 +40,44 @@ struct CommonTable {
     estimate: OnceLock<Estimate>,
 }
 
-impl CommonTables {
-    /// Adds those that a plan defines. They replace their forms from before the optimizer.
-    pub(in crate::choices) fn add_all(&self, plan: &LogicalPlan) -> Result<()> {
+impl Estimator {
+    pub(in crate::choices) fn new(samples: Samples) -> Self {
+        Self {
+            samples,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the distinct values of a column, if some rule has needed a sample of it.
+    pub(in crate::choices) fn sampled_distinct(
+        &self,
+        table: &Table,
+        column: &str,
+    ) -> Option<usize> {
+        let figures = self.samples.known(PROFILE, table, &[ident(column)])?;
+        let distinct = whole(Profile::from_figures(&figures).distinct);
+        distinct.try_into().ok()
+    }
+
+    /// Adds the tables that a plan defines. They replace their forms from before the optimizer.
+    pub(in crate::choices) fn add_common_tables(&self, plan: &LogicalPlan) -> Result<()> {
         plan.apply_with_subqueries(|operator| {
             if let LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table)) = operator {
-                self.add(table.id.as_u64(), &table.cte);
+                self.add_common_table(table);
             }
             Ok(TreeNodeRecursion::Continue)
         })?;
         Ok(())
     }
 
-    fn add(&self, id: u64, plan: &Arc<LogicalPlan>) {
-        let table = CommonTable {
-            plan: plan.clone(),
+    fn add_common_table(&self, declared: &MaterializedCte) {
+        let table = Arc::new(CommonTable {
+            plan: declared.cte.clone(),
             estimate: OnceLock::new(),
-        };
-        self.0.lock().insert(id, Arc::new(table));
+        });
+        self.common_tables.lock().insert(declared.id, table);
     }
-}
 
-pub(in crate::choices) struct Estimator<'e> {
-    pub(in crate::choices) samples: &'e Samples,
-    pub(in crate::choices) common_tables: &'e CommonTables,
-}
-
-impl Estimator<'_> {
     pub(in crate::choices) fn estimate(&self, plan: &LogicalPlan) -> Estimate {
         self.operator(plan)
             .unwrap_or_else(|| Estimate::new(UNKNOWN_ROWS, plan.schema(), Vec::new()))
@@ -84,11 +99,11 @@ impl Estimator<'_> {
             LogicalPlan::EmptyRelation(_) => return Some(Estimate::new(1.0, schema, Vec::new())),
             LogicalPlan::RecursiveQuery(_) => return None,
             LogicalPlan::MaterializedCte(MaterializedCtePlan::Cte(table)) => {
-                self.common_tables.add(table.id.as_u64(), &table.cte);
+                self.add_common_table(table);
                 self.estimate(&table.continuation)
             }
             LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan)) => {
-                let table = self.common_tables.0.lock().get(&scan.id.as_u64())?.clone();
+                let table = self.common_tables.lock().get(&scan.id)?.clone();
                 table
                     .estimate
                     .get_or_init(|| self.estimate(&table.plan))
@@ -100,12 +115,7 @@ impl Estimator<'_> {
         let rows = match plan {
             LogicalPlan::Filter(filter) => return Some(input.filtered(&filter.predicate)),
             LogicalPlan::Aggregate(aggregate) => return grouped(aggregate, &input),
-            LogicalPlan::Sort(sort) if let Some(fetch) = sort.fetch => input.rows.min(fetch as f64),
-            LogicalPlan::Limit(limit)
-                if let Ok(FetchType::Literal(Some(fetch))) = limit.get_fetch_type() =>
-            {
-                input.rows.min(fetch as f64)
-            }
+            _ if let Ok(Some(fetch)) = plan.fetch() => input.rows.min(fetch as f64),
             LogicalPlan::Unnest(_) => input.rows * LIST_ITEMS,
             _ => input.rows,
         };

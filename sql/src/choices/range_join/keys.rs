@@ -10,6 +10,7 @@ use datafusion::common::Result;
 use datafusion::common::cast::as_boolean_array;
 use datafusion::common::float_semantics::normalize_floats;
 use datafusion::common::hash_utils::{RandomState, create_hashes};
+use datafusion::physical_expr_common::utils::evaluate_expressions_to_arrays;
 
 use super::ExprRef;
 use super::bounds::DEPTH_MAX;
@@ -133,10 +134,7 @@ fn mark_nulls(keys: &mut [Key], values: &ArrayRef) {
 }
 
 pub(super) fn hashed_keys(columns: &[ExprRef], sign: Key, rows: &RecordBatch) -> Result<Vec<Key>> {
-    let columns = columns
-        .iter()
-        .map(|column| evaluate(column, rows))
-        .collect::<Result<Vec<_>>>()?;
+    let columns = evaluate_expressions_to_arrays(columns, rows)?;
     let mut hashes = vec![0_u64; rows.num_rows()];
     create_hashes(&columns, &RandomState::default(), &mut hashes)?;
     let mut keys: Vec<Key> = hashes.iter().map(|hash| sign * Key::from(*hash)).collect();

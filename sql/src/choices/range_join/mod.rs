@@ -112,10 +112,6 @@ impl RangeJoinExec {
         }
     }
 
-    fn replaced_over(&self, children: Vec<Plan>) -> Result<Plan> {
-        reset_with_inputs(&self.replaced, children)
-    }
-
     /// Returns true if later operators may rely on which partition a row is in. A task has several
     /// only if it runs a whole query, and the right side is a union.
     fn must_keep_partitions(&self) -> bool {
@@ -157,7 +153,7 @@ impl ExecutionPlan for RangeJoinExec {
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
         Ok(Arc::new(Self {
-            replaced: self.replaced_over(children)?,
+            replaced: reset_with_inputs(&self.replaced, children)?,
             metrics: ExecutionPlanMetricsSet::new(),
             ..Self::clone(&self)
         }))

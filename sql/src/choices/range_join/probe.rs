@@ -10,7 +10,7 @@ use datafusion::arrow::array::{
     ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder, NullArray, RecordBatch,
     RecordBatchOptions, UInt32Array, new_null_array,
 };
-use datafusion::arrow::compute::{filter, take, take_arrays};
+use datafusion::arrow::compute::{filter, take, take_record_batch};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::cast::as_boolean_array;
 use datafusion::common::{JoinSide, JoinType, Result};
@@ -111,10 +111,7 @@ struct Search {
 
 /// Joins one chunk with all of the probing side. The join has at most `N` bounds.
 pub(super) struct Prober<const N: usize> {
-    condition: Arc<Condition>,
-    join_type: JoinType,
-    schema: SchemaRef,
-    columns: Vec<ColumnIndex>,
+    join: RangeJoinExec,
     batch_rows: usize,
     index: Index<N>,
     /// In the order of the index.
@@ -136,19 +133,14 @@ impl<const N: usize> Prober<N> {
         earlier: EarlierMatches,
         batch_rows: usize,
     ) -> Result<Self> {
-        let join_type = join.join_type;
         let (index, order) = Index::new(keys(&join.condition, &chunk.rows, chunk.side)?);
-        let ordered = take_arrays(chunk.rows.columns(), &UInt32Array::from(order), None)?;
-        let ordered = batch(chunk.rows.schema(), ordered, chunk.rows.num_rows())?;
+        let ordered = take_record_batch(&chunk.rows, &UInt32Array::from(order))?;
         Ok(Self {
-            condition: join.condition.clone(),
-            join_type,
-            schema: join.schema(),
-            columns: join.columns.clone(),
+            join: join.clone(),
             batch_rows,
             unemitted: 0..index.len(),
             index,
-            indexed: Rows::new(ordered, chunk.side, join_type),
+            indexed: Rows::new(ordered, chunk.side, join.join_type),
             is_last_pass: chunk.is_last,
             probing: probing.fuse(),
             current: None,
@@ -184,7 +176,7 @@ impl<const N: usize> Prober<N> {
     }
 
     fn emits_pairs(&self) -> bool {
-        self.join_type == JoinType::Inner || self.join_type.is_outer()
+        self.join.join_type == JoinType::Inner || self.join.join_type.is_outer()
     }
 
     fn needs_one_match(&self, rows: &Rows) -> bool {
@@ -197,8 +189,8 @@ impl<const N: usize> Prober<N> {
         } else {
             LEFT
         };
-        let keys = keys(&self.condition, &batch, side)?;
-        let mut rows = Rows::new(batch, side, self.join_type);
+        let keys = keys(&self.join.condition, &batch, side)?;
+        let mut rows = Rows::new(batch, side, self.join.join_type);
         if let Some(matched) = self.earlier.pop_front() {
             rows.matched = matched;
         }
@@ -232,11 +224,12 @@ impl<const N: usize> Prober<N> {
         let mut output = None;
         if self.emits_pairs() && !pairs.indexed.is_empty() {
             let columns = self
+                .join
                 .columns
                 .iter()
                 .map(|column| self.paired_column(column, &pairs, &probe.rows))
                 .collect::<Result<_>>()?;
-            output = Some(batch(self.schema.clone(), columns, pairs.indexed.len())?);
+            output = Some(batch(self.join.schema(), columns, pairs.indexed.len())?);
         }
         self.current = Some(probe);
         Ok(output)
@@ -293,7 +286,7 @@ impl<const N: usize> Prober<N> {
 
     /// Returns the pairs that also pass the rest of the condition.
     fn passing(&self, pairs: Pairs, probing: &Rows) -> Result<Pairs> {
-        let Some(residual) = &self.condition.residual else {
+        let Some(residual) = &self.join.condition.residual else {
             return Ok(pairs);
         };
         if pairs.indexed.is_empty() {
@@ -301,12 +294,13 @@ impl<const N: usize> Prober<N> {
         }
         let used = collect_columns(residual);
         let mut columns = Vec::new();
-        for (number, column) in self.condition.filter.column_indices().iter().enumerate() {
+        let origins = self.join.condition.filter.column_indices();
+        for (number, column) in origins.iter().enumerate() {
             let is_used = used.iter().any(|used| used.index() == number);
             let values = is_used.then(|| self.paired_column(column, &pairs, probing));
             columns.push(values.transpose()?);
         }
-        let operands = operands(&self.condition, columns, pairs.indexed.len())?;
+        let operands = operands(&self.join.condition, columns, pairs.indexed.len())?;
         let passed = evaluate(residual, &operands)?;
         let passed = as_boolean_array(&passed)?;
         Ok(Pairs {
@@ -354,7 +348,7 @@ impl<const N: usize> Prober<N> {
         }
         let numbers = UInt32Array::from(numbers);
         let mut columns: Vec<ArrayRef> = Vec::new();
-        for (column, field) in self.columns.iter().zip(self.schema.fields()) {
+        for (column, field) in self.join.columns.iter().zip(self.join.schema().fields()) {
             columns.push(match side_of(column) {
                 Some(side) if side == rows.side => {
                     take(rows.batch.column(column.index), &numbers, None)?
@@ -365,7 +359,7 @@ impl<const N: usize> Prober<N> {
                 })),
             });
         }
-        batch(self.schema.clone(), columns, numbers.len()).map(Some)
+        batch(self.join.schema(), columns, numbers.len()).map(Some)
     }
 }
 

@@ -25,6 +25,7 @@ use super::probe::{Chunk, EarlierMatches, Prober};
 use super::{LEFT, LOOPED_ROWS_MAX, Plan, RIGHT, RangeJoinExec};
 use crate::leaf::resumed;
 use crate::probe::threshold;
+use crate::trees::reset_with_inputs;
 
 pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
 
@@ -40,10 +41,8 @@ pub(super) async fn join(join: RangeJoinExec, task: Arc<TaskContext>) -> Result<
     let [mut left, mut right] = [LEFT, RIGHT].map(|side| Side::new(&join, side, &task));
     if !gains_by_index(&join, &mut left).await? && !join.always_indexes {
         let children = [left, right].map(|side| resumed(&side.plan, side.taken, side.rest));
-        return Ok(join
-            .replaced_over(children.into())?
-            .execute(0, task)?
-            .boxed());
+        let replaced = reset_with_inputs(&join.replaced, children.into())?;
+        return Ok(replaced.execute(0, task)?.boxed());
     }
 
     while !left.has_ended() && !right.has_ended() {

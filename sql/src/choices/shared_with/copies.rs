@@ -44,7 +44,7 @@ pub(super) fn find(plan: &LogicalPlan) -> Result<Vec<Copies>> {
     let mut found = Vec::new();
     for copies in search.by_size.into_values().rev().flatten() {
         if copies.count > 1
-            && !reads_outer_query(&copies.plan)?
+            && outer_columns(&copies.plan)?.is_empty()
             && !has_expression(&copies.plan, Expr::is_volatile_node)?
         {
             found.push(copies);
@@ -53,14 +53,9 @@ pub(super) fn find(plan: &LogicalPlan) -> Result<Vec<Copies>> {
     Ok(found)
 }
 
-/// Returns true if a plan, or a subquery in it, names a column that is not the plan's own.
-fn reads_outer_query(plan: &LogicalPlan) -> Result<bool> {
+/// Returns the columns that a plan, or a subquery in it, names and that are not the plan's own.
+fn outer_columns(plan: &LogicalPlan) -> Result<Vec<Column>> {
     let mut outer = Vec::new();
-    add_outer_columns(plan, &mut outer)?;
-    Ok(!outer.is_empty())
-}
-
-fn add_outer_columns(plan: &LogicalPlan, outer: &mut Vec<Column>) -> Result<()> {
     plan.apply_expressions(|expr| {
         expr.apply(|part| {
             if let Expr::OuterReferenceColumn(_, column) = part {
@@ -73,8 +68,7 @@ fn add_outer_columns(plan: &LogicalPlan, outer: &mut Vec<Column>) -> Result<()> 
     // A subquery may read the inputs of its operator, and a lateral table those before it.
     let inputs = plan.inputs();
     let mut add = |inner: &LogicalPlan, visible: &[&LogicalPlan]| -> Result<TreeNodeRecursion> {
-        let mut columns = Vec::new();
-        add_outer_columns(inner, &mut columns)?;
+        let mut columns = outer_columns(inner)?;
         columns.retain(|column| !visible.iter().any(|own| own.schema().has_column(column)));
         outer.extend(columns);
         Ok(TreeNodeRecursion::Continue)
@@ -84,7 +78,7 @@ fn add_outer_columns(plan: &LogicalPlan, outer: &mut Vec<Column>) -> Result<()> 
     for (position, input) in inputs.iter().enumerate() {
         add(input, &inputs[..if is_join { position } else { 0 }])?;
     }
-    Ok(())
+    Ok(outer)
 }
 
 #[derive(Default)]

@@ -17,7 +17,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 
 use super::operands::{Coercion, Scope};
 use crate::functions::intervals::GUESSED_DAYS;
-use crate::inspect::{columns, has_expression};
+use crate::inspect::{columns, has_expression, is_subquery};
 use crate::lineage::{Origin, origin};
 use crate::trees::{RewritePlan, RewriteTree};
 
@@ -163,11 +163,7 @@ impl DayColumns<'_> {
 }
 
 fn may_differ_from_copy(expr: &Expr) -> bool {
-    expr.is_volatile_node()
-        || matches!(
-            expr,
-            Expr::ScalarSubquery(_) | Expr::InSubquery(_) | Expr::Exists(_)
-        )
+    expr.is_volatile_node() || is_subquery(expr)
 }
 
 fn guessed_column(expr: &Expr) -> Option<&Column> {

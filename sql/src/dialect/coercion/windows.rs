@@ -49,10 +49,7 @@ impl Coercion {
     ) -> Result<()> {
         // Only the default follows the table, so that the values keep their type where they can.
         let mut copy = value.clone();
-        self.unite(
-            &mut [scope.operand(&mut copy), scope.operand(default)],
-            Place::Arguments,
-        )?;
+        self.all([&mut copy, &mut *default], scope, Place::Arguments)?;
 
         let (own, other) = (scope.data_type(value), scope.data_type(default));
         let is_whole = default.as_literal().is_some_and(|literal| {

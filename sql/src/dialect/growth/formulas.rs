@@ -10,7 +10,6 @@
 //! operator could not do that: `case when x <> 0 then 1 / x ...` would fail.
 
 use std::collections::HashMap;
-use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -28,7 +27,7 @@ use parking_lot::Mutex;
 
 use super::parts::{Part, PartPlanner, digest, input_column};
 use super::{HEIGHT_MAX, is_higher, weight};
-use crate::inspect::pinned;
+use crate::inspect::{is_subquery, pinned};
 use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 /// A formula holds so many levels of a long chain like `a + b + c`.
@@ -102,12 +101,8 @@ fn is_argument(expr: &Expr) -> bool {
         | Expr::OuterReferenceColumn(..)
         | Expr::AggregateFunction(_)
         | Expr::WindowFunction(_)
-        | Expr::ScalarSubquery(_)
-        | Expr::Exists(_)
-        | Expr::InSubquery(_)
-        | Expr::SetComparison(_)
         | Expr::Unnest(_) => true,
-        _ => false,
+        other => is_subquery(other),
     }
 }
 
@@ -190,6 +185,8 @@ impl Builder<'_> {
 /// An error is kept too. Passes ask again after one, which would double the work at each level.
 type Planned = Result<Arc<Part>, Arc<DataFusionError>>;
 
+#[derive(derive_more::Debug)]
+#[debug("{name}")]
 struct Formula {
     /// It has a hash of the whole expression, because stages and plans are compared by their texts.
     name: String,
@@ -267,12 +264,6 @@ fn pick<T: Clone>(all: &[T], positions: &[usize]) -> Vec<T> {
         .iter()
         .map(|position| all[*position].clone())
         .collect()
-}
-
-impl fmt::Debug for Formula {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.name)
-    }
 }
 
 impl PartialEq for Formula {

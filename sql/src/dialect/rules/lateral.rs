@@ -20,7 +20,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::decorrelate_lateral_join::DecorrelateLateralJoin;
 use datafusion::optimizer::{OptimizerContext, OptimizerRule};
 
-use super::lookups::is_equality;
+use super::correlated_keys::is_equality;
 use crate::trees::{RewritePlan, RewriteTree, Rewritten};
 
 pub(crate) fn inline(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
@@ -86,8 +86,8 @@ pub(super) fn has_own(plan: &LogicalPlan, test: &dyn Fn(&LogicalPlan) -> bool) -
     }
 }
 
-/// Returns true if `own = outer` leaves one value in the column that DataFusion adds. `lookups.rs`
-/// makes a column of any expression that does not read the outer row.
+/// Returns true if `own = outer` leaves one value in the column that DataFusion adds.
+/// `correlated_keys.rs` makes a column of any expression that does not read the outer row.
 fn is_key(own: &Expr, operator: Operator, outer: &Expr) -> bool {
     let is_shifted = matches!(own, Expr::ScalarFunction(call)
         if matches!((call.name(), operator), ("plus" | "minus", Operator::Eq))

@@ -2,6 +2,7 @@
 
 pub(crate) mod constant_filters;
 pub(crate) mod correlated_in;
+mod correlated_keys;
 pub(crate) mod day_shifts;
 pub(crate) mod decimals;
 pub(crate) mod distinct_keys;
@@ -28,12 +29,13 @@ pub(crate) mod nested_order;
 pub(crate) mod nested_totals;
 pub(crate) mod operands;
 pub(crate) mod ordered_lists;
-pub(crate) mod random_keys;
 pub(crate) mod relations;
 pub(crate) mod result_names;
 pub(crate) mod running;
+pub(crate) mod scan_schemas;
 pub(crate) mod shifted_sums;
 pub(crate) mod sort_columns;
+pub(crate) mod sort_keys;
 pub(crate) mod times;
 pub(crate) mod totals;
 pub(crate) mod unique_keys;

@@ -192,7 +192,7 @@ fn add_places(aggregate: &str, arguments: &mut [Expr]) {
         _ => return,
     };
     if let Some(values) = arguments.first_mut() {
-        let signature = Signature::user_defined(Volatility::Immutable);
+        let signature = Signature::any(1, Volatility::Immutable);
         *values = ScalarUDF::from(MorePlaces { places, signature }).call(vec![values.clone()]);
     }
 }
@@ -216,10 +216,6 @@ impl ScalarUDFImpl for MorePlaces {
 
     fn signature(&self) -> &Signature {
         &self.signature
-    }
-
-    fn coerce_types(&self, given: &[DataType]) -> Result<Vec<DataType>> {
-        Ok(given.to_vec())
     }
 
     fn return_type(&self, given: &[DataType]) -> Result<DataType> {

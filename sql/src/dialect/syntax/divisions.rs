@@ -6,12 +6,11 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Value,
-};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, Expr};
 use vivat_shared::shown::{shorten, shown};
 
 use super::parse::{condition, script};
+use super::rewrite::build::{self, digits, without_parentheses};
 use crate::dialect::walk::{self, Visitor};
 
 /// These two keep the advice within the length of a message.
@@ -84,7 +83,7 @@ struct Finder {
 
 impl Visitor for Finder {
     fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
-        if let Some(divisor) = exact_divisor(expr).map(unnested)
+        if let Some(divisor) = exact_divisor(expr).map(without_parentheses)
             && may_be_zero(divisor)
         {
             let division = Division {
@@ -116,7 +115,7 @@ fn exact_divisor(expr: &Expr) -> Option<&Expr> {
 
 /// Returns true if the text alone shows that an operand makes `/` a division of floats.
 fn is_float(operand: &Expr) -> bool {
-    match unnested(operand) {
+    match without_parentheses(operand) {
         Expr::Cast { data_type, .. } => matches!(
             data_type,
             DataType::Double(_) | DataType::DoublePrecision | DataType::Float(_) | DataType::Real
@@ -139,27 +138,10 @@ fn is_zero(digits: &str) -> bool {
     digits.trim_matches(['0', '.']).is_empty()
 }
 
-fn digits(expr: &Expr) -> Option<&str> {
-    if let Expr::Value(literal) = expr
-        && let Value::Number(digits, _) = &literal.value
-    {
-        return Some(digits.as_str());
-    }
-    None
-}
-
-fn unnested(mut expr: &Expr) -> &Expr {
-    while let Expr::Nested(inner) = expr {
-        expr = inner;
-    }
-    expr
-}
-
 fn second_argument<'e>(expr: &'e Expr, function: &str) -> Option<&'e Expr> {
     if let Expr::Function(call) = expr
         && call.name.to_string().eq_ignore_ascii_case(function)
-        && let FunctionArguments::List(list) = &call.args
-        && let [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(second))] = list.args.as_slice()
+        && let Some(&[_, second]) = build::arguments(call).as_deref()
     {
         return Some(second);
     }

@@ -38,6 +38,8 @@ const WORDINGS: &[(&str, &str)] = &[
     (r".*logical expression (ScalarSubquery|InSubquery|Exists|OuterReference|SetComparison).*",
         CORRELATED),
     (r".*Unsupported logical plan: Subquery.*", CORRELATED),
+    (r".*Unexpected empty work table.*",
+        "the second term of a recursive table can read that table only in `from`: write a join"),
     (r".*logical expression (Aggregate|Window)Function.*",
         "an aggregate or a window cannot stand here: compute it in a subquery"),
     (r#".*column "(.*?)" must appear in the GROUP BY clause.*"#,

@@ -9,10 +9,11 @@ use std::ops::ControlFlow;
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema};
 use datafusion::logical_expr::{LogicalPlan, ShowKind};
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, ExcludeSelectItem, Expr, Ident, ObjectName, Query, Select, SelectItem, SetExpr,
-    Statement, TableFactor, Value, WildcardAdditionalOptions,
+    AccessExpr, Expr, Ident, ObjectName, Select, SelectItem, SetExpr, Statement, TableFactor,
+    Value, WildcardAdditionalOptions,
 };
 
+use super::rewrite::build;
 use crate::dialect::walk::{self, Visitor, VisitorMut};
 use crate::source::names::{FILENAME, distinct};
 
@@ -83,12 +84,7 @@ impl Spellings {
     /// `tree` is the query as it was typed, and `planned` are DataFusion's names.
     pub(crate) fn of_result(&self, tree: &Statement, planned: &Fields) -> Vec<String> {
         let items = first_select(tree).map_or(&[][..], |select| &select.projection);
-        let is_one = |item: &SelectItem| {
-            matches!(
-                item,
-                SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. }
-            )
-        };
+        let is_one = |item: &SelectItem| build::item_expr(item).is_some();
         let is_aligned = items.len() == planned.len() && items.iter().all(is_one);
         let names = planned.iter().enumerate().map(|(position, field)| {
             items
@@ -107,9 +103,19 @@ impl Spellings {
         alias: &Ident,
         planned: &Fields,
     ) -> Vec<String> {
-        let mut search = FindSubquery { alias, found: None };
-        let _ = walk::visit(tree, &mut search);
-        self.of_result(search.found.as_ref().unwrap_or(tree), planned)
+        let mut found = None;
+        walk::for_each_table(tree, |table| {
+            if let TableFactor::Derived {
+                subquery,
+                alias: Some(own),
+                ..
+            } = table
+                && own.name.span == alias.span
+            {
+                found.get_or_insert_with(|| Statement::Query(subquery.clone()));
+            }
+        });
+        self.of_result(found.as_ref().unwrap_or(tree), planned)
     }
 
     /// Lets `describe select ...` show the names that the result would have.
@@ -196,7 +202,7 @@ impl VisitorMut for Spellings {
             if keeps_filename(options) {
                 is_included = named.is_none();
                 if let Some(name) = &named {
-                    exclude(options, name.clone());
+                    build::exclude(options, std::slice::from_ref(name));
                 }
             }
             true
@@ -207,36 +213,18 @@ impl VisitorMut for Spellings {
 
 /// Returns true if `*` with these options has the column of file names, unchanged.
 fn keeps_filename(options: &WildcardAdditionalOptions) -> bool {
-    let excluded = excluded(options)
-        .iter()
-        .filter_map(|name| name.0.last()?.as_ident());
-    let excepted = options.opt_except.iter().flat_map(|except| {
-        std::iter::once(&except.first_element).chain(&except.additional_elements)
-    });
+    let omitted = build::omitted(options);
     let replaced = options
         .opt_replace
         .iter()
         .flat_map(|replace| &replace.items)
         .map(|item| &item.column_name);
     options.opt_ilike.is_none()
-        && !excluded
-            .chain(excepted)
+        && !omitted
+            .iter()
+            .filter_map(|name| name.0.last()?.as_ident())
             .chain(replaced)
             .any(|name| name.value.eq_ignore_ascii_case(FILENAME))
-}
-
-fn excluded(options: &WildcardAdditionalOptions) -> &[ObjectName] {
-    match &options.opt_exclude {
-        Some(ExcludeSelectItem::Single(name)) => std::slice::from_ref(name),
-        Some(ExcludeSelectItem::Multiple(names)) => names,
-        None => &[],
-    }
-}
-
-fn exclude(options: &mut WildcardAdditionalOptions, name: ObjectName) {
-    let mut names = excluded(options).to_vec();
-    names.push(name);
-    options.opt_exclude = Some(ExcludeSelectItem::Multiple(names));
 }
 
 /// Returns true if the statements name the column of file names.
@@ -257,34 +245,11 @@ impl Visitor for FindFilename {
     }
 }
 
-/// Finds a subquery by the place of its alias.
-struct FindSubquery<'a> {
-    alias: &'a Ident,
-    found: Option<Statement>,
-}
-
-impl Visitor for FindSubquery<'_> {
-    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
-        match table {
-            TableFactor::Derived {
-                subquery,
-                alias: Some(alias),
-                ..
-            } if alias.name.span == self.alias.span => {
-                self.found = Some(Statement::Query(subquery.clone()));
-                ControlFlow::Break(())
-            }
-            _ => ControlFlow::Continue(()),
-        }
-    }
-}
-
 fn first_select(tree: &Statement) -> Option<&Select> {
     let Statement::Query(query) = tree else {
         return None;
     };
-    let Query { body, .. } = query.as_ref();
-    let mut body = body.as_ref();
+    let mut body = query.body.as_ref();
     loop {
         body = match body {
             SetExpr::Select(select) => return Some(select),

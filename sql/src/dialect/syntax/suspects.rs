@@ -5,11 +5,11 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, DateTimeField, ExactNumberInfo, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArguments, OrderBy, OrderByExpr, OrderByKind, OrderByOptions,
-    OrderBySort, Statement, Value,
+    BinaryOperator, DataType, DateTimeField, ExactNumberInfo, Expr, Function, OrderBy, OrderByExpr,
+    OrderByKind, OrderByOptions, OrderBySort, Statement,
 };
 
+use super::rewrite::build::{arguments, as_text, digits, function_name, without_parentheses};
 use crate::dialect::walk::{self, Visitor};
 use crate::differences::{ADDED_PLACES, Difference, Suspects, has_offset};
 
@@ -91,7 +91,7 @@ fn possible(expr: &Expr) -> &'static [Difference] {
             ..
         } => &[AllHours, GuessedDays],
         Expr::Extract { .. } => &[GuessedDays],
-        Expr::Function(call) => match name(call).as_str() {
+        Expr::Function(call) => match function_name(call).as_str() {
             "avg" | "mean" => &[DecimalAverage],
             "concat" | "concat_ws" => &[TimeAsText],
             "hour" | "date_part" | "datepart" => &[AllHours, GuessedDays],
@@ -123,7 +123,7 @@ fn certain(expr: &Expr) -> Option<Difference> {
             escape_char: None,
             ..
         } if text(pattern).replace(r"\\", "").contains('\\') => Some(Difference::LikeEscape),
-        Expr::Function(call) if name(call) == "to_json" => argument(call, 0)
+        Expr::Function(call) if function_name(call) == "to_json" => argument(call, 0)
             .is_some_and(|value| calls(value, "row"))
             .then_some(Difference::JsonOfRow),
         Expr::Interval(interval)
@@ -145,7 +145,7 @@ fn hides_first_operand(expr: &Expr) -> bool {
             right,
         } => calls(left, "hour") && number(right) == Some(24.0),
         Expr::AtTimeZone { timestamp, .. } => has_zone(timestamp),
-        Expr::Function(call) if name(call) == "round" => {
+        Expr::Function(call) if function_name(call) == "round" => {
             let places = argument(call, 1).map_or(Some(0.0), number);
             argument(call, 0).is_some_and(|rounded| calls(rounded, "avg"))
                 && places.is_some_and(|places| places < f64::from(ADDED_PLACES))
@@ -155,44 +155,22 @@ fn hides_first_operand(expr: &Expr) -> bool {
 }
 
 fn has_zone(time: &Expr) -> bool {
-    match time {
-        Expr::Nested(inner) => has_zone(inner),
-        other => matches!(other, Expr::AtTimeZone { .. }),
-    }
+    matches!(without_parentheses(time), Expr::AtTimeZone { .. })
 }
 
 fn calls(expr: &Expr, function: &str) -> bool {
-    matches!(expr, Expr::Function(call) if name(call) == function)
-}
-
-fn name(call: &Function) -> String {
-    call.name.to_string().to_lowercase()
+    matches!(expr, Expr::Function(call) if function_name(call) == function)
 }
 
 fn argument(call: &Function, position: usize) -> Option<&Expr> {
-    let FunctionArguments::List(list) = &call.args else {
-        return None;
-    };
-    match list.args.get(position)? {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) => Some(argument),
-        _ => None,
-    }
+    arguments(call)?.get(position).copied()
 }
 
 /// Returns the text of a literal in quotes, or else an empty one.
 fn text(expr: &Expr) -> &str {
-    match expr {
-        Expr::Value(literal) if let Value::SingleQuotedString(text) = &literal.value => text,
-        _ => "",
-    }
+    as_text(expr).unwrap_or_default()
 }
 
 fn number(expr: &Expr) -> Option<f64> {
-    match expr {
-        Expr::Value(literal) if let Value::Number(digits, _) = &literal.value => {
-            digits.parse().ok()
-        }
-        Expr::Nested(inner) => number(inner),
-        _ => None,
-    }
+    digits(without_parentheses(expr))?.parse().ok()
 }

@@ -3,7 +3,6 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::common::cast::as_string_array;
-use datafusion::common::utils::take_function_args;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, Signature, Volatility};
 
 use crate::functions::adapters::Computation;
@@ -28,8 +27,7 @@ struct Value {
 
 impl Computation for Value {
     fn compute(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let [texts] = take_function_args("value", call.args)?;
-        let texts = texts
+        let texts = call.args[0]
             .cast_to(&DataType::Utf8, None)?
             .into_array(call.number_rows)?;
         let values = self

@@ -157,18 +157,14 @@ impl Scope<'_> {
             return Some(field);
         }
         // Both sides of a join have the column of `using`. DataFusion later takes the first.
-        let qualified = expression.clone().rewrite_up(|inner| {
-            let first = inner
-                .try_as_col()
-                .filter(|column| column.relation.is_none())
-                .and_then(|column| {
-                    self.schema
-                        .iter()
-                        .find(|(_, field)| *field.name() == column.name)
-                });
-            Ok(first.map_or(Transformed::no(inner), |first| {
-                Transformed::yes(first.into())
-            }))
+        let qualified = expression.clone().rewrite_up(|mut inner| {
+            if let Expr::Column(column) = &mut inner
+                && column.relation.is_none()
+            {
+                let matches = self.schema.columns_with_unqualified_name(&column.name);
+                column.relation = matches.into_iter().next().and_then(|first| first.relation);
+            }
+            Ok(Transformed::yes(inner))
         });
         Some(qualified.ok()?.data.to_field(self.schema).ok()?.1)
     }

@@ -6,6 +6,7 @@ use vivat_engine::scalar::UNITS;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::Scope;
+use super::expressions::text_literal;
 use crate::inspect::pinned;
 use crate::source::json_remark;
 
@@ -92,11 +93,7 @@ impl Scope<'_> {
                 Expr::Alias(alias) => column = &alias.expr,
                 Expr::ScalarFunction(call) if call.func.name() == "get_field" => {
                     let (outer, keys) = call.args.split_first()?;
-                    path.splice(
-                        0..0,
-                        keys.iter()
-                            .filter_map(|key| key.as_literal()?.try_as_str()?),
-                    );
+                    path.splice(0..0, keys.iter().filter_map(text_literal));
                     column = outer;
                 }
                 _ => return None,

@@ -22,7 +22,8 @@ use vivat_engine::CancelFlag;
 use crate::trees::{Plan, Rewritten};
 
 /// The rules of the two optimizers without which some query cannot run.
-const NEEDED_RULES: [&str; 20] = [
+const NEEDED_RULES: [&str; 21] = [
+    "project_scans",
     "forget_keys",
     "hide_join_orders",
     "show_join_orders",

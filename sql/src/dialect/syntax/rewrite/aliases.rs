@@ -13,11 +13,10 @@ use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, ExcludeSelectItem, Expr, Ident, ObjectName, Select, SelectItem, SetExpr,
-    TableFactor, VisitMut,
+    BinaryOperator, Expr, Ident, ObjectName, Select, SelectItem, SetExpr, TableFactor, VisitMut,
 };
 
-use super::scopes::replace_names;
+use super::replacer::replace_names;
 use super::{build, calls, volatile};
 use crate::dialect::walk;
 
@@ -63,14 +62,8 @@ impl<'c> Aliases<'c> {
     pub(super) fn compute_once(mut self, select: &mut Select) -> usize {
         let mut items = std::mem::take(&mut select.projection);
         let mut conditions = select.selection.take().map_or_else(Vec::new, conjuncts);
-        let mut undeclared: HashSet<String> = items
-            .iter()
-            .filter_map(|item| match item {
-                SelectItem::ExprWithAlias { alias, .. } => Some(alias.value.clone()),
-                _ => None,
-            })
-            .filter(|name| !(self.is_column)(name))
-            .collect();
+        let mut undeclared = build::item_aliases(&items);
+        undeclared.retain(|name| !(self.is_column)(name));
 
         let mut added = Vec::new();
         for item in &mut items {
@@ -91,7 +84,9 @@ impl<'c> Aliases<'c> {
         }
 
         for item in &mut items {
-            exclude(item, &added);
+            if let SelectItem::Wildcard(options) = item {
+                build::exclude(options, &added);
+            }
         }
         select.projection = items;
         select.selection = self.conjunction(conditions);
@@ -119,9 +114,7 @@ impl<'c> Aliases<'c> {
     }
 
     fn conjunction(&self, conditions: Vec<Expr>) -> Option<Expr> {
-        let mut all = conditions
-            .into_iter()
-            .reduce(|left, right| build::expr("$1 and $2", &[&left, &right]));
+        let mut all = build::conjunction(conditions);
         self.replace(&mut all);
         all
     }
@@ -177,18 +170,5 @@ fn add_column(select: &mut Select, expr: Expr, alias: Ident) {
         inner.from = std::mem::take(&mut select.from);
         inner.selection = select.selection.take();
         select.from = std::mem::take(&mut outer.from);
-    }
-}
-
-/// Keeps `*` from showing these columns.
-fn exclude(item: &mut SelectItem, columns: &[ObjectName]) {
-    if let SelectItem::Wildcard(options) = item {
-        let mut excluded = match options.opt_exclude.take() {
-            Some(ExcludeSelectItem::Single(name)) => vec![name],
-            Some(ExcludeSelectItem::Multiple(names)) => names,
-            None => Vec::new(),
-        };
-        excluded.extend_from_slice(columns);
-        options.opt_exclude = Some(ExcludeSelectItem::Multiple(excluded));
     }
 }

@@ -1,9 +1,13 @@
 //! Builds syntax trees from templates of SQL, in which `$1`, `$2` and so on stand for expressions.
+//! It also reads the parts of a tree that several rewrites need.
+
+use std::collections::HashSet;
 
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
-    Cte, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments,
-    Ident, Query, SetExpr, TableAlias, TableAliasColumnDef, Value, VisitMut, With,
+    Cte, ExcludeSelectItem, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
+    FunctionArguments, Ident, ObjectName, Query, SelectItem, SetExpr, TableAlias,
+    TableAliasColumnDef, Value, VisitMut, WildcardAdditionalOptions, With,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -35,14 +39,22 @@ pub(in crate::dialect::syntax) fn query(template: &str, arguments: &[&Expr]) -> 
     built
 }
 
-pub(in crate::dialect::syntax) fn call(function: &str, arguments: &[Expr]) -> Expr {
+pub(in crate::dialect::syntax) fn call<'e>(
+    function: &str,
+    arguments: impl IntoIterator<Item = &'e Expr>,
+) -> Expr {
+    let arguments = Vec::from_iter(arguments);
     let numbers: Vec<_> = (1..=arguments.len())
         .map(|number| format!("${number}"))
         .collect();
-    expr(
-        &format!("{function}({})", numbers.join(", ")),
-        &arguments.iter().collect::<Vec<_>>(),
-    )
+    expr(&format!("{function}({})", numbers.join(", ")), &arguments)
+}
+
+/// Joins conditions with `and`.
+pub(super) fn conjunction(conditions: impl IntoIterator<Item = Expr>) -> Option<Expr> {
+    conditions
+        .into_iter()
+        .reduce(|all, next| expr("$1 and $2", &[&all, &next]))
 }
 
 /// Wraps an expression in the call of a marker function.
@@ -142,10 +154,24 @@ pub(in crate::dialect) fn put_below_with(inner: &mut Box<Query>, with: With) {
 
 /// Returns the text of a literal in quotes.
 pub(in crate::dialect::syntax) fn as_text(expr: &Expr) -> Option<&str> {
-    match expr {
+    match without_parentheses(expr) {
         Expr::Value(literal) if let Value::SingleQuotedString(text) = &literal.value => Some(text),
-        Expr::Nested(inner) => as_text(inner),
         _ => None,
+    }
+}
+
+/// Returns the text of a literal number.
+pub(in crate::dialect::syntax) fn digits(expr: &Expr) -> Option<&str> {
+    match expr {
+        Expr::Value(literal) if let Value::Number(digits, _) = &literal.value => Some(digits),
+        _ => None,
+    }
+}
+
+pub(in crate::dialect::syntax) fn without_parentheses(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Nested(inner) => without_parentheses(inner),
+        _ => expr,
     }
 }
 
@@ -169,4 +195,48 @@ pub(in crate::dialect::syntax) fn arguments(call: &Function) -> Option<Vec<&Expr
             _ => None,
         })
         .collect()
+}
+
+/// Returns the expression of an item of `select`, unless it stands for several columns.
+pub(in crate::dialect::syntax) fn item_expr(item: &SelectItem) -> Option<&Expr> {
+    match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+        _ => None,
+    }
+}
+
+/// Returns the names that the items of a `select` give with `as`.
+pub(super) fn item_aliases(items: &[SelectItem]) -> HashSet<String> {
+    let aliases = items.iter().filter_map(|item| match item {
+        SelectItem::ExprWithAlias { alias, .. } => Some(alias.value.clone()),
+        _ => None,
+    });
+    aliases.collect()
+}
+
+/// Returns the columns that `*` leaves out, with `exclude` or with `except`.
+pub(in crate::dialect::syntax) fn omitted(options: &WildcardAdditionalOptions) -> Vec<ObjectName> {
+    let mut omitted = excluded(options).to_vec();
+    if let Some(except) = &options.opt_except {
+        let names = std::iter::once(&except.first_element).chain(&except.additional_elements);
+        omitted.extend(names.cloned().map(ObjectName::from));
+    }
+    omitted
+}
+
+fn excluded(options: &WildcardAdditionalOptions) -> &[ObjectName] {
+    match &options.opt_exclude {
+        Some(ExcludeSelectItem::Single(name)) => std::slice::from_ref(name),
+        Some(ExcludeSelectItem::Multiple(names)) => names,
+        None => &[],
+    }
+}
+
+/// Keeps `*` from showing these columns.
+pub(in crate::dialect::syntax) fn exclude(
+    options: &mut WildcardAdditionalOptions,
+    columns: &[ObjectName],
+) {
+    let names = [excluded(options), columns].concat();
+    options.opt_exclude = Some(ExcludeSelectItem::Multiple(names));
 }

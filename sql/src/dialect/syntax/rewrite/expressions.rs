@@ -4,9 +4,9 @@ use std::ops::RangeInclusive;
 
 use datafusion::sql::sqlparser::ast::{
     Array, BinaryOperator, DataType, ExactNumberInfo, Expr, Interval, TimezoneInfo, TypedString,
-    Value,
 };
 
+use super::build::{digits, without_parentheses};
 use super::{Refusal, Result, build, calls, refuse_if};
 use crate::dialect::syntax::advice;
 use crate::dialect::walk;
@@ -152,19 +152,11 @@ fn unsupported(expr: &Expr) -> Refusal {
 }
 
 fn is_now(expr: &Expr) -> bool {
-    match expr {
-        Expr::Nested(inner) => is_now(inner),
+    match without_parentheses(expr) {
         Expr::Function(call) => {
             ["now", "current_timestamp"].contains(&build::function_name(call).as_str())
         }
         _ => false,
-    }
-}
-
-fn digits(expr: &Expr) -> Option<&str> {
-    match expr {
-        Expr::Value(literal) if let Value::Number(digits, _) = &literal.value => Some(digits),
-        _ => None,
     }
 }
 

@@ -29,10 +29,7 @@ pub(super) fn number_distinct_keys(select: &Select, order_by: &mut OrderBy) {
         return;
     };
     // Positions after a `*` are not known yet.
-    let items = select.projection.iter().map_while(|item| match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
-        _ => None,
-    });
+    let items = select.projection.iter().map_while(build::item_expr);
     for key in keys {
         if !matches!(
             key.expr,
@@ -95,11 +92,7 @@ pub(super) fn name_sort_keys(select: &mut Select, order_by: &OrderBy) {
                 .iter()
                 .any(|key| key == "all" || key.parse() == Ok(position))
         {
-            let alias = build::name(unused(expr.to_string(), &mut taken));
-            *item = SelectItem::ExprWithAlias {
-                expr: expr.clone(),
-                alias,
-            };
+            *item = named(expr.clone(), expr.to_string(), &mut taken);
         }
     }
 }
@@ -167,12 +160,14 @@ fn name_items(items: &mut [SelectItem]) {
         {
             continue;
         }
-        let alias = build::name(unused(expr.to_string(), &mut taken));
-        *item = SelectItem::ExprWithAlias {
-            expr: expr.clone(),
-            alias,
-        };
+        *item = named(expr.clone(), expr.to_string(), &mut taken);
     }
+}
+
+/// Returns an item with this name, or with a variant of it if the name is taken.
+pub(super) fn named(expr: Expr, name: String, taken: &mut HashSet<String>) -> SelectItem {
+    let alias = build::name(unused(name, taken));
+    SelectItem::ExprWithAlias { expr, alias }
 }
 
 /// Returns true for a subquery like `(select name from u where u.id = t.boss)`. DataFusion names it

@@ -10,11 +10,12 @@ use std::ops::ControlFlow;
 use datafusion::arrow::datatypes::Fields;
 use datafusion::common::{DFSchemaRef, DataFusionError, Result, plan_err};
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, Cte, Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Query, Select, SetExpr,
-    Statement, TableFactor, TableWithJoins, VisitMut, With,
+    Cte, Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Query, Select, SetExpr, Statement,
+    TableFactor, TableWithJoins, With,
 };
 
 use super::aliases::{Aliases, COPIED_NODES_MAX};
+use super::replacer::replace_names;
 use super::summarize::{SUMMARIZED, summarize};
 use super::volatile::relations;
 use super::{build, naming, shadowed, using};
@@ -193,14 +194,9 @@ impl Scopes<'_> {
 
     /// The parser takes `all` for a column. It stays one if there is such a column.
     fn order_by_all(&self, query: &mut Query) {
-        let Some(OrderBy {
-            kind: OrderByKind::Expressions(keys),
-            ..
-        }) = &query.order_by
-        else {
-            return;
-        };
-        if let [key] = keys.as_slice()
+        if let Some(order_by) = &query.order_by
+            && let OrderByKind::Expressions(keys) = &order_by.kind
+            && let [key] = keys.as_slice()
             && key.expr.to_string().eq_ignore_ascii_case("all")
             && self.columns_of(Box::new(query.clone())).is_err()
         {
@@ -307,57 +303,6 @@ impl Scopes<'_> {
         let mut trial = build::query("select 1", &[]);
         *trial.body = SetExpr::Select(Box::new(select.clone()));
         self.columns_of(trial).is_ok()
-    }
-}
-
-/// Replaces the unqualified names of columns, except in subqueries.
-pub(super) fn replace_names(tree: &mut impl VisitMut, meaning: &dyn Fn(&Ident) -> Option<Expr>) {
-    let mut replacer = Replacer {
-        meaning,
-        open_queries: 0,
-        fields: Vec::new(),
-    };
-    let _ = walk::visit_mut(tree, &mut replacer);
-}
-
-struct Replacer<'m> {
-    meaning: &'m dyn Fn(&Ident) -> Option<Expr>,
-    open_queries: usize,
-    /// The places of names after a dot, which are not columns.
-    fields: Vec<datafusion::sql::sqlparser::tokenizer::Span>,
-}
-
-impl VisitorMut for Replacer<'_> {
-    fn pre_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
-        self.open_queries += 1;
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
-        self.open_queries -= 1;
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        if let Expr::CompoundFieldAccess { access_chain, .. } = expr {
-            for step in access_chain {
-                if let AccessExpr::Dot(Expr::Identifier(field)) = step {
-                    self.fields.push(field.span);
-                }
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        if self.open_queries == 0
-            && let Expr::Identifier(name) = expr
-            && !self.fields.contains(&name.span)
-            && let Some(meaning) = (self.meaning)(name)
-        {
-            *expr = meaning;
-        }
-        ControlFlow::Continue(())
     }
 }
 

@@ -56,12 +56,7 @@ pub(super) fn select(select: &mut Select) -> Result {
     if std::mem::replace(flavor, SelectFlavor::Standard) == SelectFlavor::FromFirstNoSelect {
         projection.push(SelectItem::Wildcard(WildcardAdditionalOptions::default()));
     }
-    if let Some(first) = prewhere.take() {
-        *selection = Some(match selection {
-            Some(second) => build::expr("$1 and $2", &[&first, second]),
-            None => first,
-        });
-    }
+    *selection = build::conjunction(prewhere.take().into_iter().chain(selection.take()));
     projection.iter().try_for_each(item)?;
 
     groups(group_by, projection)?;

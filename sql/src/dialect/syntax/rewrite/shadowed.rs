@@ -13,6 +13,7 @@ use datafusion::sql::sqlparser::ast::{
     Distinct, Expr, GroupByExpr, Ident, OrderByKind, Query, Select, SelectItem, SetExpr,
 };
 
+use super::build::without_parentheses;
 use super::{build, calls, volatile};
 use crate::dialect::syntax::SORT_KEY;
 use crate::dialect::walk;
@@ -169,10 +170,7 @@ fn with_items(typed: &Select, added: Vec<(Expr, Ident)>) -> Option<Select> {
 }
 
 fn expressions(select: &Select) -> impl Iterator<Item = &Expr> {
-    select.projection.iter().filter_map(|item| match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
-        _ => None,
-    })
+    select.projection.iter().filter_map(build::item_expr)
 }
 
 fn aliased<'s>(select: &'s Select, name: &str) -> Option<&'s Expr> {
@@ -187,12 +185,5 @@ pub(super) fn column_name(expr: &Expr) -> Option<&str> {
         Expr::Identifier(name) => Some(&name.value),
         Expr::CompoundIdentifier(path) => Some(&path.last()?.value),
         _ => None,
-    }
-}
-
-fn without_parentheses(expr: &Expr) -> &Expr {
-    match expr {
-        Expr::Nested(inner) => without_parentheses(inner),
-        _ => expr,
     }
 }

@@ -9,17 +9,15 @@
 
 use std::collections::HashSet;
 
-use datafusion::common::{DFSchema, DFSchemaRef, Result, plan_err};
+use datafusion::common::{DFSchema, Result, plan_err};
 use datafusion::sql::sqlparser::ast::{
-    ExcludeSelectItem, Expr, Ident, Join, JoinConstraint, JoinOperator, ObjectName, OrderBy,
-    OrderByKind, Select, SelectItem, SelectItemQualifiedWildcardKind, TableFactor, TableWithJoins,
+    Expr, Ident, Join, JoinConstraint, JoinOperator, ObjectName, OrderBy, OrderByKind, Select,
+    SelectItem, SelectItemQualifiedWildcardKind, TableFactor, TableWithJoins,
     WildcardAdditionalOptions,
 };
 
-use super::build;
-use super::outer_names::replace_outer_names;
-use super::scopes::replace_names;
-use crate::source::names::unused;
+use super::replacer::{DescribeTables, replace_names, replace_with_subqueries};
+use super::{build, naming};
 
 /// A column that `*` stands for.
 #[derive(Clone)]
@@ -70,7 +68,7 @@ pub(super) fn needs_right_keys(join: &mut Join) -> bool {
 pub(super) fn rewrite(
     select: &mut Select,
     order_by: &mut Option<OrderBy>,
-    describe: &dyn Fn(Vec<TableFactor>) -> Result<DFSchemaRef>,
+    describe: DescribeTables<'_>,
 ) -> Result<()> {
     let (mut tables, mut sides) = (Vec::new(), Vec::new());
     for joined in &mut select.from {
@@ -112,24 +110,16 @@ pub(super) fn rewrite(
     let typed = std::mem::take(&mut select.projection);
     select.projection = items(&typed, &columns, &schema)?;
     let from = std::mem::take(&mut select.from);
-    replace_names(select, &|name| key(&columns, name));
-    replace_outer_names(select, &|name| key(&columns, name), describe);
+    replace_with_subqueries(select, &|name| key(&columns, name), describe);
     select.from = from;
 
-    if let Some(OrderBy {
-        kind: OrderByKind::Expressions(keys),
-        ..
-    }) = order_by
+    if let Some(order_by) = order_by
+        && let OrderByKind::Expressions(keys) = &mut order_by.kind
     {
+        let aliases = build::item_aliases(&typed);
         for sort in keys {
             // Here a name of the result comes before a column.
-            let names_result = typed.iter().any(|item| match (item, &sort.expr) {
-                (SelectItem::ExprWithAlias { alias, .. }, Expr::Identifier(name)) => {
-                    alias.value == name.value
-                }
-                _ => false,
-            });
-            if !names_result {
+            if !matches!(&sort.expr, Expr::Identifier(name) if aliases.contains(&name.value)) {
                 replace_names(sort, &|name| key(&columns, name));
             }
         }
@@ -260,10 +250,7 @@ fn join_all(joined: &mut TableWithJoins, schema: &DFSchema) -> Result<Vec<Column
                 KeySide::Either => shared.value = coalesce(&shared.value, other),
             }
         }
-        if let Some(all) = equalities
-            .into_iter()
-            .reduce(|all, next| build::expr("$1 and $2", &[&all, &next]))
-        {
+        if let Some(all) = build::conjunction(equalities) {
             *on = JoinConstraint::On(all);
         }
         match side {
@@ -284,14 +271,7 @@ fn coalesce(first: &Expr, next: &Expr) -> Expr {
         Expr::Function(call) => build::arguments(call).unwrap_or_default(),
         column => vec![column],
     };
-    build::call(
-        "coalesce",
-        &earlier
-            .into_iter()
-            .chain([next])
-            .cloned()
-            .collect::<Vec<_>>(),
-    )
+    build::call("coalesce", earlier.into_iter().chain([next]))
 }
 
 /// Expands each `*`, and lets the keys keep their names.
@@ -330,13 +310,9 @@ fn items(typed: &[SelectItem], columns: &[Column], schema: &DFSchema) -> Result<
             items.push(item.clone());
         }
         // DataFusion refuses a result that has both `k` and `a.k`, so all get plain names.
-        items.extend(selected.into_iter().map(|column| {
-            let alias = build::name(unused(column.name, &mut taken));
-            SelectItem::ExprWithAlias {
-                expr: column.value,
-                alias,
-            }
-        }));
+        for column in selected {
+            items.push(naming::named(column.value, column.name, &mut taken));
+        }
     }
     Ok(items)
 }
@@ -346,16 +322,7 @@ fn with_options(
     mut columns: Vec<Column>,
     options: &WildcardAdditionalOptions,
 ) -> Result<Vec<Column>> {
-    let mut excluded = match &options.opt_exclude {
-        Some(ExcludeSelectItem::Single(name)) => vec![name.clone()],
-        Some(ExcludeSelectItem::Multiple(names)) => names.clone(),
-        None => Vec::new(),
-    };
-    if let Some(except) = &options.opt_except {
-        let names = std::iter::once(&except.first_element).chain(&except.additional_elements);
-        excluded.extend(names.cloned().map(ObjectName::from));
-    }
-    for name in excluded {
+    for name in build::omitted(options) {
         let path: Vec<_> = name
             .0
             .iter()

@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::build;
-use crate::dialect::walk::{self, Visitor, VisitorMut};
+use crate::dialect::walk::{self, VisitorMut};
 use crate::functions::VOLATILE;
 
 /// The views and common tables that give other rows each time.
@@ -66,18 +66,11 @@ fn plain_name(name: &ObjectName) -> Option<String> {
 
 /// Returns the name of each table that a query reads, once for each use.
 pub(in crate::dialect) fn relations(query: &Query) -> Vec<String> {
-    let mut names = RelationNames(Vec::new());
-    let _ = walk::visit(query, &mut names);
-    names.0
-}
-
-struct RelationNames(Vec<String>);
-
-impl Visitor for RelationNames {
-    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
+    let mut names = Vec::new();
+    walk::for_each_table(query, |table| {
         if let TableFactor::Table { name, .. } = table {
-            self.0.extend(plain_name(name));
+            names.extend(plain_name(name));
         }
-        ControlFlow::Continue(())
-    }
+    });
+    names
 }

@@ -1,4 +1,4 @@
-//! Computes the random keys of a sort or a window once, as columns.
+//! Computes some keys of a sort or a window once, as columns.
 //!
 //! DataFusion computes a key again in each shuffle, sort and merge. A random one would then have
 //! other values, so a sample would favour some splits, and a window's partitions would fall apart.
