@@ -20,9 +20,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchemaRef, DataFusionError, Result, plan_err};
+use datafusion::common::{DFSchemaRef, Result};
 use datafusion::execution::{FunctionRegistry, SessionState, SessionStateBuilder};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::eliminate_join::EliminateJoin;
 use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::simplify_expressions::SimplifyExpressions;
@@ -62,7 +62,6 @@ use crate::choices::{
 use crate::differences::{Suspects, disguise_watches, restore_watches, watching_rule};
 use crate::functions::PIN;
 use crate::functions::replacements::keep_dollars;
-use crate::inspect::has_expression;
 use crate::probe::{for_speed, in_place, pass};
 use crate::tuning::Tuning;
 
@@ -450,20 +449,7 @@ fn optimize(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
     // Keeps filters from growing with each projection that they pass. `growth.rs`
     let fenced = pass("fences", bounded, fences::add)?;
 
-    // All names were found when the plan was built. But the optimizer loses or doubles a column in
-    // some correlated subqueries of which it cannot make a join. `lookups.slt`
-    state.optimize(&fenced).or_else(|error| {
-        let is_outer = |part: &Expr| matches!(part, Expr::OuterReferenceColumn(..));
-        if matches!(error.find_root(), DataFusionError::SchemaError(..))
-            && has_expression(&fenced, is_outer)?
-        {
-            return plan_err!(
-                "this subquery's use of the outer row is not supported before further steps, like \
-                 a join or a second aggregate: compare after those steps, or write a join"
-            );
-        }
-        Err(error)
-    })
+    state.optimize(&fenced)
 }
 
 /// Applies the rules that choose by estimates. They follow the optimizer, which has moved filters

@@ -13,6 +13,7 @@ use vivat_shared::query::PARTS_FORMAT;
 use vivat_shared::table_output::TableOutput;
 
 use crate::dialect::passes;
+use crate::dialect::rules::correlated_keys;
 use crate::sink::{Layout, TableLayout};
 
 /// The last statement of a script.
@@ -65,7 +66,8 @@ impl Logical {
 
     /// Optimizes `plan`, which is this one or a part of it.
     pub(crate) async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        passes::physical_plan(plan, &self.state).await
+        let planned = passes::physical_plan(plan, &self.state).await;
+        planned.or_else(|error| correlated_keys::explain(error, plan))
     }
 }
 

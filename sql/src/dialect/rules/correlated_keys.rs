@@ -3,45 +3,86 @@
 //!
 //! DataFusion moves such a condition to the top of the subquery, and adds the key to each operator
 //! on the way. That goes wrong for a computed key, and for one whose name is not unique.
+//!
+//! ```text
+//! select b.k from a, b where a.k = t.k
+//!   =>   select b.k from (select *, a.k as key from a, b) where key = t.k
+//! ```
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::common::alias::AliasGenerator;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, Result};
+use datafusion::common::{Column, DFSchema, DataFusionError, Result, plan_err};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, Projection, ident, lit,
+    Aggregate, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, Projection, ident,
+    lit,
 };
 
-use crate::inspect::columns;
+use super::lateral::check_distinct;
+use crate::inspect::{columns, has_expression};
 use crate::trees::{RewriteTree, Rewritten};
 
 /// Rewrites one operator, after all that is below it.
 pub(super) fn prepare_keys(plan: LogicalPlan, names: &AliasGenerator) -> Rewritten<LogicalPlan> {
     if let LogicalPlan::Subquery(_) = plan {
-        let mut keys = Vec::new();
-        plan.apply(|part| {
-            keys.extend(key_names(part));
-            Ok(TreeNodeRecursion::Continue)
-        })?;
         // Of `a.k = t.x and b.k = t.y`, DataFusion would compare `a.k` twice.
+        let keys = counted_keys(&plan)?;
         let is_shared =
             |key: &Column, _: &Column| keys.iter().filter(|name| **name == key.name).count() > 1;
         return plan.rewrite_children(|rows| rename_keys(rows, &is_shared, names));
     }
-    // Only a lateral subquery is an input. Its keys must also keep the names of their tables.
-    plan.rewrite_children(|input| match input {
-        LogicalPlan::Subquery(_) => {
-            input.rewrite_children(|rows| rename_keys(rows, &Column::ne, names))
+    // Only a lateral subquery is an input. DataFusion finds its keys with their tables' names.
+    let has_other_table = |key: &Column, above: &Column| key.relation.is_some() && key != above;
+    plan.rewrite_children(|input| {
+        if !matches!(input, LogicalPlan::Subquery(_)) {
+            return Ok(Transformed::no(input));
         }
-        other => Ok(Transformed::no(other)),
+        let lateral = input.rewrite_children(|rows| rename_keys(rows, &has_other_table, names))?;
+        check_distinct(&lateral.data).map(|()| lateral)
     })?
     .transform_data(|plan| compute_grouped_keys(plan, names))
 }
 
-/// Returns the name of each key of each condition, if this operator is a filter.
+/// Names the cause if DataFusion has lost or doubled a column of a correlated subquery. All names
+/// were found when the plan was built, so the user has not misspelled one.
+pub(crate) fn explain<T>(error: DataFusionError, plan: &LogicalPlan) -> Result<T> {
+    let is_outer = |part: &Expr| matches!(part, Expr::OuterReferenceColumn(..));
+    if matches!(error.find_root(), DataFusionError::SchemaError(..))
+        && has_expression(plan, is_outer)?
+    {
+        return plan_err!(
+            "this subquery's use of the outer row is not supported within a further subquery, or \
+             before further steps like a second aggregate: compare after those steps, or write a \
+             join"
+        );
+    }
+    Err(error)
+}
+
+/// Returns the name of each key of a subquery, once for each copy of its table. DataFusion notes
+/// keys by their tables, and cannot tell equal ones apart.
+fn counted_keys(subquery: &LogicalPlan) -> Result<Vec<String>> {
+    let mut operators = Vec::new();
+    subquery.apply(|part| {
+        operators.push(part);
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    let mut keys = Vec::new();
+    for filter in &operators {
+        for name in key_names(filter) {
+            let copies = operators
+                .iter()
+                .filter(|table| filter.inputs() == [**table]);
+            keys.extend(copies.map(|_| name.clone()));
+        }
+    }
+    Ok(keys)
+}
+
+/// Returns the names of a filter's keys, once for each key. Other operators have none.
 fn key_names(plan: &LogicalPlan) -> Vec<String> {
     let LogicalPlan::Filter(filter) = plan else {
         return Vec::new();
@@ -95,13 +136,22 @@ fn rename_keys(
     })
 }
 
-/// Adds the keys to the columns of a join, which DataFusion does not. It collects their names.
+/// Adds the keys to the columns of a join, which DataFusion does not. Appends their names to `keys`.
+///
+/// It stops where a further column would change the rows, as at `distinct` or a total.
 fn select_keys(plan: LogicalPlan, keys: &mut Vec<String>) -> Rewritten<LogicalPlan> {
-    use LogicalPlan::{Filter, Join, SubqueryAlias};
-    if !matches!(
-        plan,
-        Filter(_) | Join(_) | LogicalPlan::Projection(_) | SubqueryAlias(_)
-    ) {
+    let lets_keys_pass = match &plan {
+        LogicalPlan::Aggregate(groups) => {
+            let has_plain_groups = !matches!(groups.group_expr[..], [] | [Expr::GroupingSet(_)]);
+            has_plain_groups && !groups.aggr_expr.is_empty()
+        }
+        LogicalPlan::Filter(_) | LogicalPlan::Join(_) => true,
+        other => matches!(
+            other,
+            LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_)
+        ),
+    };
+    if !lets_keys_pass {
         return Ok(Transformed::no(plan));
     }
     let mut own = key_names(&plan);
@@ -109,18 +159,25 @@ fn select_keys(plan: LogicalPlan, keys: &mut Vec<String>) -> Rewritten<LogicalPl
         .rewrite_children(|input| select_keys(input, &mut own))?
         .data;
     keys.extend_from_slice(&own);
-    match plan {
-        _ if own.is_empty() => Ok(Transformed::no(plan)),
-        LogicalPlan::Projection(mut selected) => {
-            own.retain(|name| !selected.schema.has_column_with_unqualified_name(name));
-            let below = selected.input.schema().iter();
-            let missing = below.filter(|(_, field)| own.contains(field.name()));
-            selected.expr.extend(missing.map(Expr::from));
-            let wider = Projection::try_new(selected.expr, selected.input)?;
-            Ok(Transformed::yes(LogicalPlan::Projection(wider)))
-        }
-        other => other.recompute_schema().map(Transformed::yes),
+    if own.is_empty() {
+        return Ok(Transformed::no(plan));
     }
+
+    own.retain(|name| !plan.schema().has_column_with_unqualified_name(name));
+    let below = plan.inputs()[0].schema().iter();
+    let missing = below.filter(|(_, field)| own.contains(field.name()));
+    let missing = Vec::from_iter(missing.map(Expr::from));
+    Ok(Transformed::yes(match plan {
+        LogicalPlan::Projection(selected) => {
+            let items = [selected.expr, missing].concat();
+            LogicalPlan::Projection(Projection::try_new(items, selected.input)?)
+        }
+        LogicalPlan::Aggregate(groups) => {
+            let wider = [groups.group_expr, missing].concat();
+            LogicalPlan::Aggregate(Aggregate::try_new(groups.input, wider, groups.aggr_expr)?)
+        }
+        other => other.recompute_schema()?,
+    }))
 }
 
 /// Makes a column of the cast in `where price::int = outer.n`, below an aggregate or a window.
@@ -157,7 +214,7 @@ pub(super) fn is_computed(key: &Expr, _: &DFSchema) -> bool {
     key.try_as_col().is_none()
 }
 
-/// Makes a column of the left side of `lower(name) = outer.name`. DataFusion groups by columns, so
+/// Makes a column of `lower(name)` in `lower(name) = outer.name`. DataFusion groups by columns, so
 /// it refuses such a key. With a cast as the key, it would repeat outer rows.
 pub(super) fn compute_keys(
     plan: LogicalPlan,

@@ -34,15 +34,6 @@ pub(crate) fn inline(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
             .inline()
             .map(Transformed::yes)
         }
-        LogicalPlan::Join(join)
-            if is_lateral(&join.right) && has_own(&join.right, &keeps_duplicates) =>
-        {
-            plan_err!(
-                "`distinct` in a lateral subquery must list the columns that it compares with \
-                 the outer row, unless the comparison is like `inner = outer`: list them, or move \
-                 `distinct` to the outer query"
-            )
-        }
         _ => Ok(Transformed::no(plan)),
     })
 }
@@ -56,6 +47,19 @@ pub(crate) fn decorrelate(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
         joined.tnr = TreeNodeRecursion::Continue;
         Ok(joined)
     })
+}
+
+/// Refuses a lateral subquery whose `distinct` would keep duplicates. No other column may have the
+/// name of a key by now.
+pub(super) fn check_distinct(lateral: &LogicalPlan) -> Result<()> {
+    if has_own(lateral, &keeps_duplicates) {
+        return plan_err!(
+            "`distinct` in a lateral subquery must list the columns that it compares with the \
+             outer row, unless the comparison is like `inner = outer`: list them, or move \
+             `distinct` to the outer query"
+        );
+    }
+    Ok(())
 }
 
 /// Returns true for a `distinct` that would keep duplicates. DataFusion adds to its keys the
@@ -87,7 +91,6 @@ pub(super) fn has_own(plan: &LogicalPlan, test: &dyn Fn(&LogicalPlan) -> bool) -
 }
 
 /// Returns true if `own = outer` leaves one value in the column that DataFusion adds.
-/// `correlated_keys.rs` makes a column of any expression that does not read the outer row.
 fn is_key(own: &Expr, operator: Operator, outer: &Expr) -> bool {
     let is_shifted = matches!(own, Expr::ScalarFunction(call)
         if matches!((call.name(), operator), ("plus" | "minus", Operator::Eq))

@@ -2,7 +2,7 @@
 
 pub(crate) mod constant_filters;
 pub(crate) mod correlated_in;
-mod correlated_keys;
+pub(crate) mod correlated_keys;
 pub(crate) mod day_shifts;
 pub(crate) mod decimals;
 pub(crate) mod distinct_keys;

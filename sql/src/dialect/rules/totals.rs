@@ -27,7 +27,7 @@ use super::lateral::{has_own, is_lateral};
 use crate::inspect::{columns, needed_rows};
 use crate::trees::{RewritePlan, RewriteTree, Rewritten, project};
 
-/// Rewrites a scalar subquery, `exists`, `any` and `all`.
+/// Rewrites a scalar subquery, `exists`, `in`, `any` and `all`.
 pub(crate) fn in_expressions(expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
     // DataFusion would make `exists` of it, with a condition that is such a `having`.
     if let Expr::SetComparison(set) = &expr {
@@ -44,6 +44,14 @@ pub(crate) fn in_expressions(expr: Expr, schema: &DFSchema) -> Rewritten<Expr> {
         }
     }
     let rows = match &expr {
+        Expr::InSubquery(test) if is_total(&test.subquery.subquery) => {
+            let is_equal = Expr::ScalarSubquery(test.subquery.clone()).eq(*test.expr.clone());
+            return Ok(Transformed::yes(if test.negated {
+                !is_equal
+            } else {
+                is_equal
+            }));
+        }
         Expr::ScalarSubquery(subquery) => without_limit(&subquery.subquery),
         Expr::Exists(test) => without_limit(&test.subquery.subquery),
         _ => return Ok(Transformed::no(expr)),

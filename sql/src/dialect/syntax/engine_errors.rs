@@ -14,8 +14,9 @@ use super::error::unknown;
 use super::{SqlError, divisions};
 
 const CORRELATED: &str = "this subquery's use of the outer row is not supported: use that only in \
-    its `where`, with `=`, and without `offset`; only `(select x ... limit 1)` in `select` or \
-    `where` may have a limit; or write a join, an `asof join` or a window";
+    its `where`, with `=`, and without `offset`, `union`, `rollup` or `distinct on`; only \
+    `(select x ... limit 1)` in `select` or `where` may have a limit; or write a join, an \
+    `asof join` or a window";
 
 /// A pattern for a whole message, and what users get instead.
 #[rustfmt::skip]

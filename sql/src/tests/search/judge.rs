@@ -33,7 +33,9 @@ static VALUE_ERRORS: LazyLock<Regex> = LazyLock::new(|| {
 });
 /// The refusals with advice that the manual describes.
 static REFUSALS: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new("needs more memory than a slot has|use of the outer row is not supported").unwrap()
+    let refusals = "needs more memory than a slot has|use of the outer row is not supported|\
+        must list the columns that it compares";
+    Regex::new(refusals).unwrap()
 });
 static INTERNAL_NAMES: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\b__[a-z]|vivat:|formula_|fence\(|Span\(|Some\(|[Ii]nternal error").unwrap()
