@@ -38,7 +38,7 @@ const WORDINGS: &[(&str, &str)] = &[
     (r".*Correlated scalar subquery (must be aggregated|can only be used).*", CORRELATED),
     (r".*logical expression (ScalarSubquery|InSubquery|Exists|OuterReference|SetComparison).*",
         CORRELATED),
-    (r".*Unsupported logical plan: Subquery.*", CORRELATED),
+    (r".*(Unsupported logical plan:|undecorrelated) Subquery.*", CORRELATED),
     (r".*Unexpected empty work table.*",
         "the second term of a recursive table can read that table only in `from`: write a join"),
     (r".*logical expression (Aggregate|Window)Function.*",

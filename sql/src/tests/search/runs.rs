@@ -26,6 +26,8 @@ const STORED_ROWS_MAX: usize = 400;
 const JUDGES_WORK_MAX: u64 = 200_000;
 /// Work is counted in rows, so only a query that hangs meets this deadline.
 const DEADLINE: Duration = Duration::from_secs(120);
+/// The last release never ends for some queries, and that must not take most of a search's time.
+const RELEASE_TIMEOUT: &str = "5s";
 /// Stands for the message of a run that has exceeded its bound of work or rows.
 pub(super) const TOO_LARGE: &str = "it is too large";
 
@@ -207,7 +209,7 @@ impl<'c> Runner<'c> {
             .env_remove("VIVAT_CLUSTER")
             .env("VIVAT_PLAN_RULES", rules)
             .args(["sql", "-q", &self.case.statement.script().text()])
-            .args(["--timeout", &format!("{}s", DEADLINE.as_secs())])
+            .args(["--timeout", RELEASE_TIMEOUT])
             .args(["--output-format", "parquet", "--output"])
             .arg(&output);
         for (name, path) in &self.paths {
