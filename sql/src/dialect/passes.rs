@@ -364,8 +364,9 @@ pub(crate) async fn physical_plan(
             .map(Transformed::yes)
     })?;
 
-    // Drops the tables, columns and rows of those that no reader wants. `shared_with.slt`
-    let optimized = for_speed("narrow_tables", optimize(shared, state)?, |plan| {
+    // Drops the tables, columns and rows of those that no reader wants. DataFusion cannot run the
+    // subqueries of an unread table. `shared_with.slt`
+    let optimized = pass("narrow_tables", optimize(shared, state)?, |plan| {
         shared_with::narrow_tables(plan, state)
     })?;
 

@@ -39,6 +39,7 @@ const WORDINGS: &[(&str, &str)] = &[
     (r".*logical expression (ScalarSubquery|InSubquery|Exists|OuterReference|SetComparison).*",
         CORRELATED),
     (r".*(Unsupported logical plan:|undecorrelated) Subquery.*", CORRELATED),
+    (r".*(Unsupported Subquery plan|single expression required).*", CORRELATED),
     (r".*Unexpected empty work table.*",
         "the second term of a recursive table can read that table only in `from`: write a join"),
     (r".*logical expression (Aggregate|Window)Function.*",
