@@ -8,24 +8,21 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use vivat_master::calendar::{Due, Zone};
+use vivat_master::calendar::{Due, Filler, Piece, pieces};
 use vivat_view::failure::Failure;
 
-const NAMES: [&str; 2] = ["due", "previous"];
 const PERIOD_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
 
 /// The placeholders of one job.
 pub struct Placeholders {
-    zone: Zone,
     /// The run with which the job is checked.
-    sample: Due,
+    sample: Filler,
     masked: Mutex<Vec<Masked>>,
 }
 
 struct Masked {
     placeholder: String,
     mask: String,
-    sample: String,
 }
 
 impl std::fmt::Debug for Placeholders {
@@ -36,9 +33,8 @@ impl std::fmt::Debug for Placeholders {
 
 impl Placeholders {
     /// Begins without any.
-    pub fn new(zone: Zone, sample: Due) -> Self {
+    pub fn new(sample: Filler) -> Self {
         Self {
-            zone,
             sample,
             masked: Mutex::default(),
         }
@@ -50,36 +46,31 @@ impl Placeholders {
     ///
     /// Exit 2 if a format is invalid.
     pub fn mask(&self, text: &str) -> Result<String, Failure> {
-        let mut masked = self.masked.lock();
-        let mut result = text.to_owned();
-        for (start, _) in text.match_indices('{') {
-            let Some((inner, _)) = text[start + 1..].split_once('}') else {
-                break;
-            };
-            if !NAMES.contains(&inner.split(':').next().unwrap_or_default()) {
-                continue;
-            }
-            let placeholder = format!("{{{inner}}}");
-            if let Some(known) = masked.iter().find(|known| known.placeholder == placeholder) {
-                result = result.replace(&placeholder, &known.mask);
-                continue;
-            }
-
-            let sample = self
-                .zone
-                .fill(&placeholder, self.sample)
-                .map_err(|error| Failure::usage(error.to_string()))?;
-            if sample != placeholder {
-                let mask = (100_000_000 + rand::random::<u32>() % 900_000_000).to_string();
-                result = result.replace(&placeholder, &mask);
-                masked.push(Masked {
-                    placeholder,
-                    mask,
-                    sample,
-                });
+        let mut result = String::new();
+        for piece in pieces(text, self.sample.syntax) {
+            match piece {
+                Piece::Text(text) => result += text,
+                Piece::Escaped(typed) | Piece::Placeholder { typed, .. } => {
+                    let filled = self.sample.fill(typed);
+                    filled.map_err(|error| Failure::usage(error.to_string()))?;
+                    result += &self.mask_of(typed);
+                }
             }
         }
         Ok(result)
+    }
+
+    fn mask_of(&self, placeholder: &str) -> String {
+        let mut masked = self.masked.lock();
+        if let Some(known) = masked.iter().find(|known| known.placeholder == placeholder) {
+            return known.mask.clone();
+        }
+        let mask = (100_000_000 + rand::random::<u32>() % 900_000_000).to_string();
+        masked.push(Masked {
+            placeholder: placeholder.to_owned(),
+            mask: mask.clone(),
+        });
+        mask
     }
 
     /// Returns true if a masked text has a placeholder.
@@ -100,7 +91,7 @@ impl Placeholders {
 
     /// Returns true if a masked text is the same for the sample run and one of its neighbours.
     pub fn repeats(&self, text: &str) -> bool {
-        let Due { at_ms, previous_ms } = self.sample;
+        let Due { at_ms, previous_ms } = self.sample.due;
         let period_ms = at_ms.saturating_sub(previous_ms);
         // Months differ in length, so their neighbours cannot be found in this way.
         if !(1..=PERIOD_MS_MAX).contains(&period_ms) {
@@ -108,19 +99,18 @@ impl Placeholders {
         }
         [previous_ms, at_ms + period_ms].into_iter().any(|at_ms| {
             let previous_ms = at_ms.saturating_sub(period_ms);
-            let filled = self
-                .zone
-                .fill(&self.unmask(text), Due { at_ms, previous_ms });
+            let mut neighbour = self.sample.clone();
+            neighbour.due = Due { at_ms, previous_ms };
+            let filled = neighbour.fill(&self.unmask(text));
             filled.is_ok_and(|filled| filled == self.fill(text))
         })
     }
 
     /// Fills a masked text as the sample run would.
     pub fn fill(&self, text: &str) -> String {
-        let masked = self.masked.lock();
-        masked.iter().fold(text.to_owned(), |text, known| {
-            text.replace(&known.mask, &known.sample)
-        })
+        // Only a text that was never masked can have a wrong format.
+        let typed = self.unmask(text);
+        self.sample.fill(&typed).unwrap_or(typed)
     }
 
     /// Returns a masked text as it was typed.

@@ -13,7 +13,7 @@ pub enum ScheduleCommand {
     #[command(after_help = "Example:\n  vivat schedule ls -o wide")]
     #[command(visible_alias = "list")]
     Ls,
-    /// One schedule: its next times, and its last runs with their jobs
+    /// One schedule: its next times, its gaps, and its last runs with their jobs
     #[command(after_help = "Examples:\n  vivat schedule show load\n  \
         vivat schedule show load --from 2027-03-27 --next 48")]
     Show(ShowArgs),
@@ -25,7 +25,8 @@ pub enum ScheduleCommand {
     Resume(ScheduleRef),
     /// Run once now, or again for a past time
     #[command(after_help = "Examples:\n  vivat schedule run load --wait\n  \
-        vivat schedule run load --due 2026-11-20T03:00")]
+        vivat schedule run load --due 2026-11-20T03:00\n  \
+        vivat schedule run load --due 2026-11-20T03:00 --dismiss")]
     Run(RunArgs),
     /// Remove a schedule; its jobs and their results stay
     #[command(after_help = "Example:\n  vivat schedule rm load --yes")]
@@ -119,6 +120,9 @@ pub struct RunArgs {
     /// The due time; without an offset it is in the schedule's zone [default: now]
     #[arg(long, value_name = "TIME")]
     pub due: Option<String>,
+    /// Run nothing, but take that time off the list of gaps; without --due, all of them
+    #[arg(long, conflicts_with = "wait")]
+    pub dismiss: bool,
     /// Wait until the job ends; the exit code gives its outcome
     #[arg(long)]
     pub wait: bool,

@@ -289,12 +289,23 @@ impl Snapshot {
                 "Active schedules whose last run has failed or was refused, on the leader",
                 [("failed", counts.failed), ("refused", counts.refused)],
             ),
+            (
+                "schedules_stopped",
+                "Schedules that the cluster has paused or whose run is blocked, on the leader",
+                [("paused", counts.stopped), ("blocked", counts.blocked)],
+            ),
         ] {
             let states = states.map(|(state, count)| (vec![("state", state.to_owned())], count));
             registry.register(name, help, gauges(states));
         }
         let help = "Active schedules whose next run has waited for a minute, on the leader";
         registry.register("schedules_overdue", help, ConstGauge::new(counts.overdue));
+        let help = "Due times that lack a success and were not dismissed, on the leader";
+        registry.register(
+            "schedule_gap_times",
+            help,
+            ConstGauge::new(counts.gap_times),
+        );
 
         let runs = Counters::default();
         for (state, count) in [

@@ -20,6 +20,7 @@ from waiting import wait_until
 
 # No test meets one of its times.
 RARELY = f"--cron=0 0 1 {(datetime.now(timezone.utc).month + 5) % 12 + 1} *"
+CONFLICT = 4
 DELTA = ("--parts-format=delta", "--append")
 
 
@@ -260,3 +261,21 @@ def test_each_due_time_is_appended_once_while_leaders_die(
         wait_until(lambda: time.time() > expected[-1] + 2, "a due time in the pause")
         skipped = masters.json("schedule", "resume", "first")["skipped"]
         assert seconds(skipped["first"][0]) == expected[-1] + 2
+
+
+def test_failed_time_is_a_gap_until_its_repeat_which_appends_once(masters: Masters) -> None:
+    query = ("sql", "select {due:%d} as day, id from 'day-{due:%d}.csv'", "--output=days", *DELTA)
+    masters.run("schedule", "put", "days", "--cron=0 0 1 1 *", "--", *query)
+    repeat = ("schedule", "run", "days", "--due=2020-01-01")
+    failed = masters.json(*repeat)["job_id"]
+    wait_until(lambda: last(masters, "days")["state"] == "failed", "the failure")
+    assert "--due 2020-01-01T00:00:00Z" in masters.run("schedule", "ls").stderr
+    assert "days" in masters.json("cluster", "status")["troubled_schedules"]
+
+    Path("day-01.csv").write_text("id\n7\n")
+    masters.run(*repeat, "--wait")
+    assert masters.json("schedule", "show", "days")["gaps"] == []
+    for twice in (repeat, ("job", "retry", failed)):
+        assert "rows again" in masters.run(*twice, exit=CONFLICT).stderr
+    assert column("days", "id") == [7]
+    masters.run("schedule", "rm", "days", "--yes")

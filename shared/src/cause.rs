@@ -392,6 +392,9 @@ impl FailureCause {
             Self::CommandNotFound { .. } => {
                 "install it on every worker, or send it with the job as an executable side file"
             }
+            Self::Refused { detail } if compat::is_alert(detail) => {
+                "this job only notifies: `vivat schedule ls` says what to do"
+            }
             Self::Refused { detail } if compat::is_refused_run(detail) => {
                 "mend the cause, then repeat the run: `vivat schedule run NAME --due TIME`"
             }

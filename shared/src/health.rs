@@ -192,6 +192,22 @@ impl Stillness {
     }
 }
 
+const SILENT_STORE_END: &str = " does not answer";
+
+/// Returns the status of an attempt whose requests to a store get no answer.
+#[must_use]
+pub fn silent_store(store: &str) -> String {
+    format!("store {store}{SILENT_STORE_END}")
+}
+
+/// Returns the part of a status that comes from [`silent_store`].
+#[must_use]
+pub fn silent_store_in(status: &str) -> Option<&str> {
+    let start = status.find("store ")?;
+    let length = status[start..].find(SILENT_STORE_END)? + SILENT_STORE_END.len();
+    Some(&status[start..start + length])
+}
+
 /// Returns a time in whole seconds, or in minutes if it is long: "45 s", "12 min".
 #[must_use]
 pub fn describe_ms(ms: u64) -> String {

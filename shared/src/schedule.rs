@@ -131,3 +131,80 @@ pub struct ScheduleView {
     /// Its last runs, the oldest first.
     pub runs: Vec<Run>,
 }
+
+/// A schedule, with all that needs attention. A leader before release 0.7.0 tells only the view.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ScheduleReport {
+    /// Its definition, its state and its last runs.
+    pub view: ScheduleView,
+    /// The due times that lack a success, the oldest first. Empty if its job names no time.
+    pub gaps: Vec<Gap>,
+    /// True if the cluster has paused it, and no person.
+    pub is_stopped: bool,
+    /// Why its run needs a person, if it has long waited for one.
+    pub blocked_by: Option<String>,
+    /// True if its next run appends the rows of the times that it has skipped, too.
+    pub covers_skipped: bool,
+    /// Where release 0.6.0 and later ones read its line differently. Lists leave this out.
+    pub warnings: Vec<String>,
+}
+
+impl ScheduleReport {
+    /// Returns the report of a schedule that needs no attention beyond its view.
+    #[must_use]
+    pub fn new(view: ScheduleView) -> Self {
+        Self {
+            view,
+            gaps: Vec::new(),
+            is_stopped: false,
+            blocked_by: None,
+            covers_skipped: false,
+            warnings: Vec::new(),
+        }
+    }
+}
+
+impl std::ops::Deref for ScheduleReport {
+    type Target = ScheduleView;
+
+    fn deref(&self) -> &ScheduleView {
+        &self.view
+    }
+}
+
+/// Due times in a row that lack a success.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Gap {
+    /// The start of the first time's window.
+    pub window_start_ms: u64,
+    /// The first time.
+    pub first_ms: u64,
+    /// The last time.
+    pub last_ms: u64,
+    /// The number of the times.
+    pub count: u64,
+    /// What has become of them.
+    pub reason: String,
+    /// Why a repeat would be refused, and what to do instead.
+    pub refusal: Option<String>,
+}
+
+/// A run that a user has started.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StartedRun {
+    /// Its job. That is an earlier one if that may have committed.
+    pub job: JobId,
+    /// Sentences about that job, and about followers that will not run.
+    pub remarks: Vec<String>,
+}
+
+impl StartedRun {
+    /// Describes the run of a job.
+    #[must_use]
+    pub fn new(job: JobId, remarks: Vec<String>) -> Self {
+        Self { job, remarks }
+    }
+}

@@ -76,12 +76,14 @@ pub async fn revoke(app: &App, args: &RevokeArgs) -> Result<(), Failure> {
     };
     // The member is revoked, even if the leader is too old to find its jobs.
     let left = unended_jobs(&client, who).await.map(|jobs| jobs.len());
+    let paused = stopped_schedules(&client, who).await;
     let cancelled: Vec<String> = cancelled.iter().map(JobId::to_string).collect();
     let form = json!({
         "member": who.to_string(),
         "revoked": true,
         "cancelled_jobs": cancelled,
         "jobs_left": left.as_ref().ok(),
+        "paused_schedules": paused,
     });
     app.print_change(&form, &who.to_string(), "revoked")?;
     if !app.print.is_json() {
@@ -90,6 +92,13 @@ pub async fn revoke(app: &App, args: &RevokeArgs) -> Result<(), Failure> {
         }
     }
     tell_unknown(app, &client, who).await;
+    if !paused.is_empty() {
+        app.note(&format!(
+            "schedules of {who} that are paused now: {}. They stay paused after `allow`, until \
+             `vivat schedule resume NAME`",
+            vivat_view::schedule::listed(&paused)
+        ));
+    }
     match left {
         Ok(0) => {}
         Ok(left) if args.cancel_jobs => app.note(&format!(
@@ -105,6 +114,19 @@ pub async fn revoke(app: &App, args: &RevokeArgs) -> Result<(), Failure> {
         )),
     }
     Ok(())
+}
+
+/// Returns the names of a member's schedules that are paused.
+async fn stopped_schedules(client: &LeaderClient, who: &Principal) -> Vec<String> {
+    // Ignore errors: the member is revoked, and this is only a remark.
+    let mut schedules = client.schedules().troubled().await.unwrap_or_default();
+    schedules.retain(|schedule| {
+        who.sort == Sort::Client
+            && schedule.owner == who.name.as_str()
+            && schedule.pause_reason.is_some()
+    });
+    let names = schedules.into_iter().map(|schedule| schedule.view.name);
+    names.collect()
 }
 
 /// Warns if the cluster does not know the name. After a typo, the intended member would still have

@@ -101,21 +101,30 @@ async fn show_status(app: &App) -> Result<(), Failure> {
     let view = status(&client).await?;
     // Scripts poll often, also during elections, so they get fewer calls and a shorter wait.
     if app.print.is_json() {
-        let (nodes, keys) = tokio::join!(
+        let (nodes, keys, schedules) = tokio::join!(
             ask_briefly(&view, client.list_workers_briefly()),
-            cut_keys(&client, &view)
+            cut_keys(&client, &view),
+            troubled_schedules(&client, &view)
         );
         let disks = FullDisks::fetch(&client, nodes.as_deref()).await;
-        return print_status(app, &view, &[], &keys, &disks);
+        return print_status(app, &view, &[], &keys, &disks, &schedules);
     }
-    let (nodes, unstored, keys) = tokio::join!(
+    let (nodes, unstored, keys, schedules) = tokio::join!(
         workers_if_quick(&client, &view),
         unstored(&client, &view),
-        cut_keys(&client, &view)
+        cut_keys(&client, &view),
+        troubled_schedules(&client, &view)
     );
     let nodes = nodes.as_deref();
     let disks = FullDisks::fetch(&client, nodes).await;
-    print_status(app, &view, nodes.unwrap_or_default(), &keys, &disks)?;
+    print_status(
+        app,
+        &view,
+        nodes.unwrap_or_default(),
+        &keys,
+        &disks,
+        &schedules,
+    )?;
     note_unknown_health(app, &view, nodes);
     if let Some(jobs) = unstored {
         app.note(&not_stored(&jobs));
@@ -134,6 +143,17 @@ async fn cut_keys(client: &LeaderClient, view: &ClusterView) -> Vec<KeyUsage> {
         .unwrap_or_default();
     owners.retain(|owner| owner.is_cut_short);
     owners
+}
+
+/// Returns the names of the caller's schedules that need attention, if a leader tells them soon.
+async fn troubled_schedules(client: &LeaderClient, view: &ClusterView) -> Vec<String> {
+    let schedules = ask_briefly(view, client.schedules().troubled()).await;
+    schedules
+        .into_iter()
+        .flatten()
+        .filter(|schedule| !vivat_view::schedule::problems(schedule).is_empty())
+        .map(|schedule| schedule.view.name)
+        .collect()
 }
 
 /// Returns the answer to a call, if there is a leader and it answers soon.
@@ -155,6 +175,7 @@ fn print_status(
     nodes: &[NodeView],
     cut_keys: &[KeyUsage],
     disks: &FullDisks,
+    troubled_schedules: &[String],
 ) -> Result<(), Failure> {
     let own = app
         .identity
@@ -184,6 +205,14 @@ fn print_status(
     lines.extend(disks.lines().into_iter().map(|line| ("disk", line)));
     disks.add_to(&mut json);
     lines.push(("jobs", cluster.jobs.to_string()));
+    if !troubled_schedules.is_empty() {
+        let names = vivat_view::schedule::listed(troubled_schedules);
+        lines.push((
+            "schedule",
+            format!("needs attention: {names}; see `vivat schedule ls`"),
+        ));
+    }
+    json["troubled_schedules"] = json!(troubled_schedules);
     lines.extend(
         cut_keys
             .iter()

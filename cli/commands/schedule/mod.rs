@@ -8,13 +8,16 @@ use jiff::civil::DateTime;
 use serde_json::json;
 use vivat_client::LeaderClient;
 use vivat_client::json::timestamp;
+use vivat_master::Level;
 use vivat_master::calendar::Zone;
-use vivat_shared::schedule::{ScheduleView, Trigger};
+use vivat_shared::schedule::{ScheduleReport, ScheduleView, Trigger};
 use vivat_shared::shown::shown;
 use vivat_view::failure::Failure;
+use vivat_view::quantity::counted;
 use vivat_view::schedule::{self as view, Schedule, Skipped, last_run, local_time};
 
 use super::job::wait_for;
+use crate::access::level::require_level;
 use crate::app::App;
 use crate::app::confirm::confirm;
 use crate::app::ended_job::summary;
@@ -24,7 +27,7 @@ use crate::args::Print;
 use crate::args::schedule::{RunArgs, ScheduleCommand, ShowArgs};
 use crate::submission::repeat::once_key;
 
-const COLUMNS: &[Column<ScheduleView>] = &[
+const COLUMNS: &[Column<ScheduleReport>] = &[
     Column::Usual("NAME", |schedule| text(&schedule.name)),
     Column::Usual("WHEN", |schedule| text(view::trigger(schedule))),
     Column::Usual("STATE", |schedule| state(view::state(schedule))),
@@ -42,6 +45,9 @@ const COLUMNS: &[Column<ScheduleView>] = &[
         or_dash(last_run(schedule).and_then(|run| run.job))
     }),
     Column::Usual("OWNER", |schedule| or_dash(Some(&schedule.owner))),
+    Column::Usual("GAPS", |schedule| {
+        or_dash(Some(view::gap_times(schedule)).filter(|count| *count > 0))
+    }),
     Column::Wide("ZONE", |schedule| text(&schedule.zone)),
     Column::Wide("LINE", |schedule| text(&schedule.line)),
 ];
@@ -59,9 +65,10 @@ pub async fn schedule(app: &App, command: ScheduleCommand) -> Result<(), Failure
             app.print_change(&json!({"name": name, "is_paused": true}), &name, "paused")
         }
         ScheduleCommand::Resume(schedule) => resume(app, &client, &schedule.name).await,
+        ScheduleCommand::Run(args) if args.dismiss => dismiss(app, &client, args).await,
         ScheduleCommand::Run(args) => run(app, &client, args).await,
         ScheduleCommand::Rm { schedule, yes } => {
-            let name = get(&client, &schedule.name).await?.name;
+            let name = get(&client, &schedule.name).await?.view.name;
             confirm(yes, &format!("Remove the schedule {name}?")).await?;
             client.schedules().remove(&name).await?;
             app.print_change(&json!({"name": name}), &name, "removed")
@@ -69,16 +76,16 @@ pub async fn schedule(app: &App, command: ScheduleCommand) -> Result<(), Failure
     }
 }
 
-async fn get(client: &LeaderClient, name: &str) -> Result<ScheduleView, Failure> {
-    Ok(client.schedules().get(name, None, 0).await?.0)
+async fn get(client: &LeaderClient, name: &str) -> Result<ScheduleReport, Failure> {
+    Ok(client.schedules().report(name, None, 0).await?.0)
 }
 
 async fn list(app: &App, client: &LeaderClient) -> Result<(), Failure> {
-    let schedules = client.schedules().list().await?;
+    let schedules = client.schedules().reports().await?;
     let when_empty = "there are no schedules: `vivat schedule put` makes one";
     app.list(&schedules, Schedule::new, COLUMNS, when_empty)?;
     for schedule in &schedules {
-        if let Some(problem) = view::problem(schedule) {
+        for problem in view::problems(schedule) {
             app.footnote(&format!("{}: {}", schedule.name, shown(&problem)));
         }
     }
@@ -88,7 +95,7 @@ async fn list(app: &App, client: &LeaderClient) -> Result<(), Failure> {
 async fn show(app: &App, client: &LeaderClient, args: ShowArgs) -> Result<(), Failure> {
     let name = &args.schedule.name;
     let from_ms = parse_time(client, name, "--from", args.from.as_deref()).await?;
-    let (schedule, times) = client.schedules().get(name, from_ms, args.next).await?;
+    let (schedule, times) = client.schedules().report(name, from_ms, args.next).await?;
 
     let reason = view::reason(&schedule).map(|reason| format!(": {reason}"));
     let mut lines = vec![
@@ -107,14 +114,28 @@ async fn show(app: &App, client: &LeaderClient, args: ShowArgs) -> Result<(), Fa
     ));
     let labels = std::iter::once("next").chain(std::iter::repeat(""));
     lines.extend(labels.zip(times.iter().map(|due_ms| local_time(&schedule, *due_ms))));
+    let labels = std::iter::once("gaps").chain(std::iter::repeat(""));
+    lines.extend(
+        labels.zip(
+            schedule
+                .gaps
+                .iter()
+                .map(|gap| view::describe_gap(&schedule, gap)),
+        ),
+    );
 
     let mut json = json!(Schedule::new(&schedule));
+    json["warnings"] = json!(schedule.warnings);
     json["next_times"] = times.into_iter().map(timestamp).collect();
     app.show(&json, name, &(facts(lines, 10) + "\n"))?;
     match app.print {
-        Print::Table | Print::Wide => print_runs(app, &schedule),
-        Print::Json | Print::Ndjson | Print::Name => Ok(()),
+        Print::Table | Print::Wide => print_runs(app, &schedule)?,
+        Print::Json | Print::Ndjson | Print::Name => {}
     }
+    for line in view::problems(&schedule).iter().chain(&schedule.warnings) {
+        app.footnote(&shown(line).to_string());
+    }
+    Ok(())
 }
 
 fn print_runs(app: &App, schedule: &ScheduleView) -> Result<(), Failure> {
@@ -152,7 +173,9 @@ async fn resume(app: &App, client: &LeaderClient, name: &str) -> Result<(), Fail
     }
     let json = json!({"name": name, "is_paused": false, "skipped": Skipped::new(&skipped)});
     app.show(&json, name, &lines.join("\n  "))?;
-    if skipped.count > 0 {
+    if skipped.count > 0 && schedule.covers_skipped {
+        app.footnote("the next run appends their rows, too: its {previous} is before them");
+    } else if skipped.count > 0 {
         app.footnote(&format!(
             "`vivat schedule run {name} --due TIME` runs one of them"
         ));
@@ -168,10 +191,18 @@ async fn run(app: &App, client: &LeaderClient, args: RunArgs) -> Result<(), Fail
             "this run covers the time from {previous} until now; the next one covers it again",
         );
     }
-    let job = client.schedules().run(name, due_ms, &once_key()).await?;
+    let started = client.schedules().start(name, due_ms, &once_key()).await?;
+    for remark in &started.remarks {
+        app.note(&shown(remark).to_string());
+    }
+    let job = started.job;
     if !args.wait || !app.print.is_json() {
         let id = job.to_string();
-        app.show(&json!({"name": name, "job_id": id}), job, &id)?;
+        app.show(
+            &json!({"name": name, "job_id": id, "remarks": started.remarks}),
+            job,
+            &id,
+        )?;
     }
     if args.wait {
         let ended = wait_for(app, client, job, args.timeout, Progress::new(app)).await?;
@@ -180,6 +211,23 @@ async fn run(app: &App, client: &LeaderClient, args: RunArgs) -> Result<(), Fail
         app.note(&summary(&ended));
     }
     Ok(())
+}
+
+async fn dismiss(app: &App, client: &LeaderClient, args: RunArgs) -> Result<(), Failure> {
+    let name = &args.schedule.name;
+    require_level(client, "--dismiss", Level::V0_7).await?;
+    let due_ms = parse_time(client, name, "--due", args.due.as_deref()).await?;
+    let before = view::gap_times(&get(client, name).await?);
+    client.schedules().dismiss(name, due_ms).await?;
+    let left = view::gap_times(&get(client, name).await?);
+
+    let dismissed = before.saturating_sub(left);
+    let json = json!({"name": name, "dismissed": dismissed, "left": left});
+    let became = format!(
+        "has {} fewer in its gaps; {left} left",
+        counted(dismissed, "due time")
+    );
+    app.print_change(&json, name, &became)
 }
 
 /// Parses the value of a flag. A time without an offset is in the zone of the named schedule.
@@ -200,7 +248,7 @@ async fn parse_time(
         at
     } else {
         let local: DateTime = typed.parse().map_err(|_| invalid("is not a time"))?;
-        let zone_name = get(client, name).await?.zone;
+        let zone_name = get(client, name).await?.view.zone;
         let candidates = zone(Some(&zone_name))?
             .time_zone()
             .to_ambiguous_timestamp(local);

@@ -5,12 +5,17 @@ use std::ffi::OsString;
 use serde_json::json;
 use vivat_client::LeaderClient;
 use vivat_master::Level;
-use vivat_master::calendar::{CronLine, Due};
-use vivat_shared::input_list;
-use vivat_shared::schedule::{Missed, RunState, ScheduleSpec, ScheduleView, Trigger};
+use vivat_master::calendar::{CronLine, Due, Filler, Syntax};
+use vivat_shared::ids::{JobId, RoundId, TaskId, TaskKind};
+use vivat_shared::job::JobSpec;
+use vivat_shared::schedule::{
+    Missed, RunState, ScheduleReport, ScheduleSpec, ScheduleView, Trigger,
+};
+use vivat_shared::{input_list, permission};
 use vivat_view::details::Remark;
 use vivat_view::failure::Failure;
 use vivat_view::format::{now_ms, quoted};
+use vivat_view::quantity::counted;
 use vivat_view::schedule::{self as view, Schedule, local_time};
 
 use super::check::{self, Checker};
@@ -37,18 +42,23 @@ pub async fn put(app: &App, client: &LeaderClient, mut args: PutArgs) -> Result<
     require_level(client, "a schedule", Level::V0_6).await?;
     let placeholders = placeholders(client, &args).await?;
     let replaced = super::get(client, &args.schedule.name).await.ok();
-    let schedule = draft_and_store(app, client, &args, &placeholders)
+    draft_and_store(app, client, &args, &placeholders)
         .await
         .map_err(|failure| Failure {
             message: placeholders.unmask(&failure.message),
             hint: placeholders.unmask(&failure.hint),
             ..failure
         })?;
+    let schedule = super::get(client, &args.schedule.name).await?;
 
     if let Some(replaced) = &replaced {
         note_replaced(app, replaced, &schedule);
     }
     note_times(app, &schedule, &placeholders);
+    for text in schedule.warnings.clone() {
+        let kind = "other-reading";
+        app.note_own(Remark { kind, text });
+    }
 
     let became = match (&schedule.pause_reason, schedule.next_due_ms) {
         (Some(_), _) => format!(
@@ -63,15 +73,60 @@ pub async fn put(app: &App, client: &LeaderClient, mut args: PutArgs) -> Result<
     app.print_change(&json, &schedule.name, &became)
 }
 
-/// Says that a schedule was replaced, and which due times that has dropped.
-fn note_replaced(app: &App, old: &ScheduleView, new: &ScheduleView) {
+/// Says that a schedule was replaced, and what that means for its runs and its due times.
+fn note_replaced(app: &App, old: &ScheduleView, new: &ScheduleReport) {
     app.note(&format!("{} was replaced", new.name));
     for run in &new.runs {
         if run.state == RunState::Skipped && !old.runs.contains(run) {
             let (kind, text) = ("skipped-times", view::describe(new, run));
             app.note_own(Remark { kind, text });
         }
+        if let (RunState::Queued | RunState::Running, Some(job)) = (run.state, run.job)
+            && old.runs.iter().any(|former| former.job == run.job)
+        {
+            let text = format!(
+                "{job} goes on with the former line, and holds up the next run; `vivat job cancel \
+                 {job}` ends it"
+            );
+            let kind = "former-run";
+            app.note_own(Remark { kind, text });
+        }
     }
+    if let count @ 1.. = view::gap_times(new) {
+        let text = format!(
+            "its gaps stay, with {}: `vivat schedule show {}` lists them",
+            counted(count, "due time"),
+            new.name
+        );
+        let kind = "gaps";
+        app.note_own(Remark { kind, text });
+    }
+}
+
+/// Warns if every worker would refuse to send the job's notifications.
+async fn note_notify(app: &App, client: &LeaderClient, job: &JobSpec) -> Result<(), Failure> {
+    if job.notify.is_none() {
+        return Ok(());
+    }
+    let round = RoundId {
+        job: JobId(0),
+        step: 0,
+        round: 0,
+    };
+    let task = TaskId::control(round, TaskKind::Notify);
+    let mut nodes = client.list_workers().await?;
+    nodes.retain(|node| node.worker.state.is_connected());
+    let refusals: Option<Vec<&str>> = nodes
+        .iter()
+        .map(|node| permission::refusal(&node.worker.labels, job, task))
+        .collect();
+    if let Some([refusal, ..]) = refusals.as_deref() {
+        let text =
+            format!("no worker may run its --notify, so nobody would be told; one says: {refusal}");
+        let kind = "notify-refused";
+        app.note_own(Remark { kind, text });
+    }
+    Ok(())
 }
 
 /// Warns of placeholders that may select other rows than the user expects.
@@ -99,13 +154,14 @@ fn note_times(app: &App, schedule: &ScheduleView, placeholders: &Placeholders) {
 async fn placeholders(client: &LeaderClient, args: &PutArgs) -> Result<Placeholders, Failure> {
     let mut zone_name = args.zone.clone();
     if let Some(followed) = &args.after {
-        zone_name = zone_name.or(Some(super::get(client, followed).await?.zone));
+        zone_name = zone_name.or(Some(super::get(client, followed).await?.view.zone));
     }
     let zone = super::zone(zone_name.as_deref())?;
+    let syntax = Syntax::at(Level(client.cluster_status().await?.level));
     let cron = args
         .cron
         .as_deref()
-        .map(|line| CronLine::new(line, &zone))
+        .map(|line| CronLine::new(line, &zone, syntax))
         .transpose()
         .map_err(|error| Failure::usage(error.to_string()))?;
 
@@ -116,7 +172,11 @@ async fn placeholders(client: &LeaderClient, args: &PutArgs) -> Result<Placehold
     };
     let at_ms = before(now_ms());
     let previous_ms = before(at_ms);
-    Ok(Placeholders::new(zone, Due { at_ms, previous_ms }))
+    Ok(Placeholders::new(Filler::new(
+        zone,
+        syntax,
+        Due { at_ms, previous_ms },
+    )))
 }
 
 async fn draft_and_store(
@@ -124,7 +184,7 @@ async fn draft_and_store(
     client: &LeaderClient,
     args: &PutArgs,
     placeholders: &Placeholders,
-) -> Result<ScheduleView, Failure> {
+) -> Result<(), Failure> {
     let mut draft = draft(app, &args.line, placeholders).await?;
     let checker = Checker {
         app,
@@ -147,7 +207,9 @@ async fn draft_and_store(
         )
         .await?;
         let spec = specification(client, &mut uploads, args, &draft, placeholders).await?;
-        Ok::<_, Failure>(client.schedules().put(&spec).await?)
+        note_notify(app, client, &spec.job).await?;
+        client.schedules().put(&spec).await?;
+        Ok::<_, Failure>(())
     }
     .await;
     // A request without an answer may have taken them. The masters remove those that nobody has.

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use vivat_client::{ClusterView, NodeView, Usage};
-use vivat_shared::schedule::ScheduleView;
+use vivat_shared::schedule::ScheduleReport;
 use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView, WaitReason, WorkerState};
 use vivat_view::cluster::{newest_jobs, not_stored, running_first, why_no_leader};
@@ -103,9 +103,10 @@ impl Overview {
         }
     }
 
-    fn check_schedules(&mut self, schedules: &[ScheduleView]) {
+    fn check_schedules(&mut self, schedules: &[ScheduleReport]) {
         let mut problems = schedules.iter().filter_map(|schedule| {
-            Some((&schedule.name, vivat_view::schedule::problem(schedule)?))
+            let problems = vivat_view::schedule::problems(schedule);
+            (!problems.is_empty()).then(|| (&schedule.name, problems.join(". ")))
         });
         for (name, problem) in problems.by_ref().take(NAMED_MAX as usize) {
             self.note(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use maud::{Markup, html};
 use serde_json::json;
 use vivat_client::json::timestamp;
-use vivat_shared::schedule::{Run, RunState, ScheduleView};
+use vivat_shared::schedule::{Run, RunState, ScheduleReport, ScheduleView};
 use vivat_shared::shown::shown_lines;
 use vivat_view::failure::Failure;
 use vivat_view::schedule::{self as view, Schedule, local_time};
@@ -19,7 +19,15 @@ use crate::pagination::{Pagination, from};
 /// Schedules on one page.
 const SCHEDULES_MAX: usize = 200;
 const NEXT_TIMES: u32 = 5;
-const COLUMNS: [&str; 6] = ["Name", "Last runs", "State", "Next", "When", "Owner"];
+const COLUMNS: [&str; 7] = [
+    "Name",
+    "Last runs",
+    "State",
+    "Gaps",
+    "Next",
+    "When",
+    "Owner",
+];
 const RUN_COLUMNS: [&str; 4] = ["Due", "State", "Job", "Remark"];
 
 /// Returns the address of a schedule's page.
@@ -31,7 +39,7 @@ pub fn link(name: &str) -> String {
 pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     // Scripts get the current list.
     let schedules = if address.wants_json() {
-        Arc::new(site.client().schedules().list().await?)
+        Arc::new(site.client().schedules().reports().await?)
     } else {
         site.schedules().await?
     };
@@ -69,7 +77,7 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     })
 }
 
-fn row(schedule: &ScheduleView) -> Markup {
+fn row(schedule: &ScheduleReport) -> Markup {
     html! {
         tr {
             th scope="row" { a href=(link(&schedule.name)) { (text(&schedule.name)) } }
@@ -78,6 +86,7 @@ fn row(schedule: &ScheduleView) -> Markup {
                 @if schedule.runs.is_empty() { span.quiet { "none yet" } }
             }
             td { (state(view::state(schedule))) }
+            td { @if !schedule.gaps.is_empty() { (view::gap_times(schedule)) } }
             td { @if let Some(due_ms) = schedule.next_due_ms { (time(schedule, due_ms)) } }
             td { (trigger(schedule)) }
             td { (text(&schedule.owner)) }
@@ -118,18 +127,24 @@ pub async fn schedule(site: &Site, name: &str) -> Result<Page, Failure> {
     let (schedule, times) = site
         .client()
         .schedules()
-        .get(name, None, NEXT_TIMES)
+        .report(name, None, NEXT_TIMES)
         .await?;
-    let problem = view::problem(&schedule);
+    let mut problems = view::problems(&schedule);
+    if problems.is_empty() {
+        problems.extend(view::reason(&schedule).map(str::to_owned));
+    }
     let body = html! {
         h1 { (text(name)) " " (state(view::state(&schedule))) }
-        @if let Some(reason) = problem.as_deref().or_else(|| view::reason(&schedule)) {
-            p.warning { (text(reason)) }
-        }
+        @for line in problems.iter().chain(&schedule.warnings) { p.warning { (text(line)) } }
         dl {
             dt { "Job" } dd { code.lines { (shown_lines(&schedule.line)) } }
             dt { "When" } dd { (trigger(&schedule)) }
             @if !schedule.owner.is_empty() { dt { "Owner" } dd { (text(&schedule.owner)) } }
+            @if !schedule.gaps.is_empty() {
+                dt { "Gaps" } dd {
+                    @for gap in &schedule.gaps { div { (text(&view::describe_gap(&schedule, gap))) } }
+                }
+            }
             @if !times.is_empty() {
                 dt { "Next" } dd { @for due_ms in &times { div { (time(&schedule, *due_ms)) } } }
             }

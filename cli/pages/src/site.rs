@@ -16,7 +16,7 @@ use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::job_query::JobQuery;
 use vivat_shared::logs::LogEntry;
-use vivat_shared::schedule::ScheduleView;
+use vivat_shared::schedule::ScheduleReport;
 use vivat_shared::view::{JobState, JobView};
 use vivat_view::failure::Failure;
 use vivat_view::health::is_held_up;
@@ -64,7 +64,7 @@ const SEARCHED_JOBS_MAX: u32 = 1_000;
 type SummaryKey = (JobId, bool);
 type Summary = Result<Arc<JobSummary>, Failure>;
 type Jobs = Result<Arc<Vec<JobView>>, Failure>;
-type Schedules = Result<Arc<Vec<ScheduleView>>, Failure>;
+type Schedules = Result<Arc<Vec<ScheduleReport>>, Failure>;
 type Datasets = Result<Arc<Vec<DatasetView>>, Failure>;
 
 /// The cached log entries of a job.
@@ -208,7 +208,7 @@ impl Site {
     /// Returns all schedules. If there are thousands, the answer may be some seconds old.
     pub async fn schedules(&self) -> Schedules {
         let ask = async {
-            match self.0.client.schedules().list().await {
+            match self.0.client.schedules().reports().await {
                 Ok(schedules) => {
                     let good_for = shared_for(schedules.len());
                     (Ok(Arc::new(schedules)), good_for)

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::commands::{COMMAND_PROGRAM, EACH_PROGRAM};
+use vivat_shared::compat::MAY_BE_VISIBLE;
 use vivat_shared::details::DeltaVersion;
 use vivat_shared::job::is_url;
 use vivat_shared::query::{RELOAD, RESTORE_VERSION, RETAIN_HOURS};
@@ -47,6 +48,13 @@ const HIDDEN: &str = "the sandbox gives commands a /tmp of their own: --side-fil
 /// Returns a hint for a failed job, usually based on the cause. If the program recognised nothing
 /// in its input and the file is on this machine, the hint is based on the file's content.
 pub fn hint(job: &JobView, failure: &JobFailure) -> String {
+    if job.reason.contains(MAY_BE_VISIBLE) {
+        return format!(
+            "{MAY_BE_VISIBLE}, so do not submit the job again: when the output can be reached, \
+             `vivat job retry {}` finds its commit, or makes it",
+            job.job_id
+        );
+    }
     if let Some(hint) = hint_of_outage(&job.details, &failure.cause) {
         return hint;
     }

@@ -6,7 +6,9 @@ use jiff::tz::TimeZone;
 use serde::Serialize;
 use vivat_client::json::timestamp;
 use vivat_shared::details::ScheduledRun;
-use vivat_shared::schedule::{Run, RunState, ScheduleView, SkippedTimes, Trigger};
+use vivat_shared::schedule::{
+    Gap, Run, RunState, ScheduleReport, ScheduleView, SkippedTimes, Trigger,
+};
 use vivat_shared::view::JobView;
 
 use crate::quantity::counted;
@@ -26,13 +28,16 @@ pub struct Schedule<'a> {
     next_due: Option<String>,
     wait_reason: Option<&'a str>,
     is_overdue: bool,
+    is_stopped: bool,
+    blocked_by: Option<&'a str>,
+    gaps: Vec<GapJson<'a>>,
     last: Option<RunJson<'a>>,
     runs: Vec<RunJson<'a>>,
 }
 
 impl<'a> Schedule<'a> {
     /// Prepares a schedule for printing.
-    pub fn new(view: &'a ScheduleView) -> Self {
+    pub fn new(view: &'a ScheduleReport) -> Self {
         let (cron, after) = match &view.trigger {
             Trigger::Cron(line) => (Some(line.as_str()), None),
             Trigger::After(name) => (None, Some(name.as_str())),
@@ -50,8 +55,34 @@ impl<'a> Schedule<'a> {
             next_due: view.next_due_ms.map(timestamp),
             wait_reason: view.wait_reason.as_deref(),
             is_overdue: view.is_overdue,
+            is_stopped: view.is_stopped,
+            blocked_by: view.blocked_by.as_deref(),
+            gaps: view.gaps.iter().map(GapJson::new).collect(),
             last: last_run(view).map(RunJson::new),
             runs: view.runs.iter().map(RunJson::new).collect(),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct GapJson<'a> {
+    previous: String,
+    first: String,
+    last: String,
+    count: u64,
+    reason: &'a str,
+    refusal: Option<&'a str>,
+}
+
+impl<'a> GapJson<'a> {
+    fn new(gap: &'a Gap) -> Self {
+        Self {
+            previous: timestamp(gap.window_start_ms),
+            first: timestamp(gap.first_ms),
+            last: timestamp(gap.last_ms),
+            count: gap.count,
+            reason: &gap.reason,
+            refusal: gap.refusal.as_deref(),
         }
     }
 }
@@ -142,9 +173,11 @@ pub fn trigger(view: &ScheduleView) -> String {
 }
 
 /// Returns a word for the state of the schedule itself.
-pub fn state(view: &ScheduleView) -> &'static str {
+pub fn state(view: &ScheduleReport) -> &'static str {
     if view.pause_reason.is_some() {
         "paused"
+    } else if view.blocked_by.is_some() {
+        "blocked"
     } else if view.is_overdue {
         "overdue"
     } else if view.wait_reason.is_some() {
@@ -155,8 +188,9 @@ pub fn state(view: &ScheduleView) -> &'static str {
 }
 
 /// Says why a schedule is paused, or why its run waits.
-pub fn reason(view: &ScheduleView) -> Option<&str> {
-    view.pause_reason.as_deref().or(view.wait_reason.as_deref())
+pub fn reason(view: &ScheduleReport) -> Option<&str> {
+    let reasons = [&view.pause_reason, &view.blocked_by, &view.wait_reason];
+    reasons.into_iter().find_map(Option::as_deref)
 }
 
 /// Returns the newest run that has a job.
@@ -164,17 +198,63 @@ pub fn last_run(view: &ScheduleView) -> Option<&Run> {
     view.runs.iter().rfind(|run| run.state != RunState::Skipped)
 }
 
-/// Says what needs attention. A failure does until a later run has ended.
-pub fn problem(view: &ScheduleView) -> Option<String> {
-    if view.pause_reason.is_some() {
-        return None;
-    }
-    if view.is_overdue {
-        return Some(format!(
-            "its run is overdue: {}",
-            reason(view).unwrap_or_default()
+/// Says what needs attention, and what to do, in a line for each thing.
+pub fn problems(view: &ScheduleReport) -> Vec<String> {
+    let mut problems = Vec::new();
+    if let Some(reason) = view.pause_reason.as_ref().filter(|_| view.is_stopped) {
+        let name = &view.name;
+        problems.push(format!(
+            "the cluster has paused it: {reason}; `vivat schedule resume {name}` ends the pause, \
+             and `pause` accepts it"
         ));
     }
+    if let Some(reason) = &view.blocked_by {
+        problems.push(reason.clone());
+    } else if view.is_overdue {
+        let reason = reason(view).unwrap_or_default();
+        problems.push(format!("its run is overdue: {reason}"));
+    }
+    problems.extend(last_failure(view).filter(|_| view.pause_reason.is_none()));
+    problems.extend(gaps_in_short(view));
+    problems
+}
+
+/// Counts the times without a success, and gives the advice for the first.
+fn gaps_in_short(view: &ScheduleReport) -> Option<String> {
+    let first = view.gaps.first()?;
+    let count = gap_times(view);
+    let (name, due) = (&view.name, local_time(view, first.first_ms));
+    let times = match count {
+        1 => format!("{due} lacks a successful run"),
+        _ => format!("{count} due times lack a successful run, the first {due}"),
+    };
+    Some(match &first.refusal {
+        Some(refusal) => format!("{times}: {refusal}"),
+        None => format!(
+            "{times}: `vivat schedule run {name} --due {due}` repeats it, or drops it with --dismiss"
+        ),
+    })
+}
+
+/// Returns the number of the times without a success.
+pub fn gap_times(view: &ScheduleReport) -> u64 {
+    view.gaps.iter().map(|gap| gap.count).sum()
+}
+
+/// Describes a gap in one line.
+pub fn describe_gap(view: &ScheduleView, gap: &Gap) -> String {
+    let (first, reason) = (local_time(view, gap.first_ms), &gap.reason);
+    match gap.count {
+        1 => format!("{first}: {reason}"),
+        count => format!(
+            "{first} to {}, {count} times: {reason}",
+            local_time(view, gap.last_ms)
+        ),
+    }
+}
+
+/// Describes the last run that has ended, if it has failed.
+fn last_failure(view: &ScheduleView) -> Option<String> {
     for run in view.runs.iter().rev() {
         match run.state {
             RunState::Queued | RunState::Running | RunState::Skipped => {}
@@ -219,4 +299,14 @@ pub fn remark(view: &ScheduleView, run: &Run) -> String {
 pub fn skipped_count(times: &SkippedTimes) -> String {
     let bound = if times.has_more { "at least " } else { "" };
     format!("{bound}{}", counted(times.count, "due time"))
+}
+
+/// Names the first few of some schedules, and counts the others.
+pub fn listed(names: &[String]) -> String {
+    const NAMED_MAX: usize = 5;
+    let (named, others) = names.split_at(names.len().min(NAMED_MAX));
+    match others.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
 }

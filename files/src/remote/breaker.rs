@@ -208,6 +208,9 @@ impl Breaker {
         status: impl FnOnce(&T) -> Option<u16>,
     ) -> Result<T, RemoteError> {
         let (call, attempt) = (Call::current(), Requests::current());
+        if let Some(attempt) = &attempt {
+            attempt.note_request(&self.store);
+        }
         if let Some(call) = &call {
             // This stays if a timeout ends the request.
             call.note_reply(self, Reply::Failed);

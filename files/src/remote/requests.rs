@@ -4,15 +4,19 @@
 //! and only its text survives that. So the record does not travel with the error. The work that
 //! [`super::Waiting`] runs finds it in a task-local variable.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use vivat_shared::details::{StoreAnswered, StoreOutage};
 
 /// Masters keep no more for a job.
 const STORES_MAX: usize = u8::MAX as usize;
+/// A store counts as silent if it has answered no request for this long.
+const SILENT_AFTER: Duration = Duration::from_secs(10);
 
 tokio::task_local! {
     static CURRENT: Arc<Requests>;
@@ -24,6 +28,8 @@ pub struct Requests {
     is_retry: bool,
     outage: Mutex<Option<StoreOutage>>,
     answered: Mutex<BTreeSet<String>>,
+    /// The stores that have not answered since a request, with the time of that.
+    unanswered: Mutex<BTreeMap<String, Instant>>,
     waiting_threads: AtomicUsize,
 }
 
@@ -58,6 +64,13 @@ impl Requests {
         self.waiting_threads.load(Ordering::Relaxed) > 0
     }
 
+    /// Returns a store for which the attempt has long been waiting.
+    pub fn silent_store(&self) -> Option<String> {
+        let unanswered = self.unanswered.lock();
+        let (store, since) = unanswered.iter().min_by_key(|(_, since)| **since)?;
+        (self.is_waiting() && since.elapsed() >= SILENT_AFTER).then(|| store.clone())
+    }
+
     /// Returns the record of the attempt whose work is being polled. A clean-up has none.
     pub(super) fn current() -> Option<Arc<Self>> {
         CURRENT.try_with(Arc::clone).ok()
@@ -83,7 +96,15 @@ impl Requests {
         answered.len() < STORES_MAX && !answered.contains(store)
     }
 
+    pub(super) fn note_request(&self, store: &str) {
+        let mut unanswered = self.unanswered.lock();
+        if unanswered.len() < STORES_MAX && !unanswered.contains_key(store) {
+            unanswered.insert(store.to_owned(), Instant::now());
+        }
+    }
+
     pub(super) fn note_answer(&self, store: &str) {
+        self.unanswered.lock().remove(store);
         let mut answered = self.answered.lock();
         if answered.len() < STORES_MAX && !answered.contains(store) {
             answered.insert(store.to_owned());

@@ -112,8 +112,8 @@ fn is_age_behind(state: &State, age_ms: u64) -> bool {
     state.workers().any(|it| it.held() > 0) || state.timeouts.first().is_some_and(is_due)
 }
 
-/// Returns the ended jobs that are past their retention, oldest first. `now_ms` is in milliseconds
-/// since 1970.
+/// Returns the ended jobs that are past their retention, oldest first, except those that a
+/// schedule needs. `now_ms` is in milliseconds since 1970.
 #[must_use]
 pub fn forgettable(state: &State, retention: Retention, now_ms: u64) -> Vec<JobId> {
     let beyond = state.ended.len().saturating_sub(retention.jobs);
@@ -130,7 +130,7 @@ pub fn forgettable(state: &State, retention: Retention, now_ms: u64) -> Vec<JobI
     oldest_first
         .take_while(|(place, job)| *place < beyond || is_old(job))
         .map(|(_, job)| *job)
-        .filter(|job| !state.owed.contains(job))
+        .filter(|job| !state.owed.contains(job) && !crate::schedules::keeps_job(state, *job))
         .collect()
 }
 

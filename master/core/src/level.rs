@@ -59,6 +59,8 @@
 //! | 6 | 0.7.0 | the deadline of a drain spares commands that must not be repeated |
 //! | 6 | 0.7.0 | so does the move of a reduce that could not reach a segment |
 //! | 6 | 0.7.0 | an overruled worker that does a task which kept moving is trusted again |
+//! | 6 | 0.7.0 | a schedule remembers its gaps and stores, and a repeat appends nothing twice |
+//! | 6 | 0.7.0 | a schedule that stops notifies; a new one has another syntax |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

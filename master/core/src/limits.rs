@@ -248,6 +248,14 @@ pub const OWNER_SCHEDULE_BYTES_MAX: u64 = SCHEDULE_BYTES_MAX / 8;
 pub const REFUSED_JOB_INTERVAL_MS: u64 = 60_000;
 /// The runs that a schedule shows.
 pub const RUNS_KEPT_MAX: usize = 20;
+/// The ranges of due times without a success that a schedule tells apart, and as many with one.
+pub const OUTCOME_RANGES_MAX: usize = 100;
+/// The jobs that a schedule keeps because they may have committed.
+pub const UNSETTLED_RUNS_MAX: usize = 5;
+/// The stores that a schedule remembers to have answered.
+pub const KNOWN_STORES_MAX: usize = 16;
+/// A run needs attention if it has waited this long for what only a person can provide.
+pub const BLOCKED_AFTER_MS: u64 = 15 * 60 * 1_000;
 /// The most due times that wait in a schedule that follows another: six weeks of hourly runs.
 pub const QUEUED_RUNS_MAX: usize = 1_000;
 /// The skipped times in a row that are listed one by one.

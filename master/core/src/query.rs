@@ -11,7 +11,8 @@ use vivat_shared::attempt::{
 use vivat_shared::compat;
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock, ReplicatedBlock};
 use vivat_shared::details::{
-    Details, DownloadHolder, DownloadSource, JobOrigin, RestoredJob, ScheduledRun, SideFilePin,
+    Details, DownloadHolder, DownloadSource, JobOrigin, RestoredJob, ScheduleAlert, ScheduledRun,
+    SideFilePin,
 };
 use vivat_shared::features::Feature;
 use vivat_shared::identity::Name;
@@ -31,6 +32,7 @@ use crate::state::{
     Active, Dataset, DatasetOutput, Job, JobEnd, KeptTasks, Life, LogRow, Occasion, Round, State,
     StoredBroadcast,
 };
+use crate::view::with_doubt;
 
 /// How the attempts that a worker runs differ from those granted to it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -176,8 +178,8 @@ fn notify_work(state: &State, job: &Job, attempt: AttemptId) -> Option<Assignmen
             (reason, state.now_ms)
         }
         Life::Ended(ended) => match &ended.end {
-            JobEnd::Failed(failure) => (failure.describe(job.id), ended.at_ms),
-            JobEnd::Succeeded | JobEnd::Cancelled => (String::new(), ended.at_ms),
+            JobEnd::Failed(failure) => (with_doubt(failure.describe(job.id), job), ended.at_ms),
+            JobEnd::Succeeded | JobEnd::Cancelled => (with_doubt(String::new(), job), ended.at_ms),
         },
     };
     let event = JobEvent {
@@ -194,10 +196,12 @@ fn notify_work(state: &State, job: &Job, attempt: AttemptId) -> Option<Assignmen
     };
     let notify = job.spec.notify.clone()?;
     let work = Work::Notify { notify, event };
+    let mut details: Details = job.reported.lasting.all::<ScheduledRun>().collect();
+    details.extend(job.reported.lasting.all::<ScheduleAlert>());
     (live == attempt).then_some(Assignment {
         attempt,
         work,
-        details: job.reported.lasting.all::<ScheduledRun>().collect(),
+        details,
     })
 }
 

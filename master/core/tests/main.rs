@@ -13,6 +13,7 @@ mod model;
 mod owner_slots;
 mod released;
 mod reliance;
+mod schedule_repeats;
 mod schedules;
 mod script;
 mod scripts;

@@ -8,19 +8,31 @@ use chrono::{DateTime, NaiveDate, NaiveDateTime};
 use croner::Cron;
 use jiff::Timestamp;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
-use vivat_core::schedules::Calendar;
+use vivat_core::schedules::{Calendar, Syntax};
 
 use super::{CalendarError, Zone};
 
-/// The name of each field, its values in words, and their number.
-const FIELDS: [(&str, &str, u32); 6] = [
-    ("second", "0 to 59", 60),
-    ("minute", "0 to 59", 60),
-    ("hour", "0 to 23", 24),
-    ("day of month", "1 to 31", 31),
-    ("month", "1 to 12, jan to dec", 12),
-    ("day of week", "0 to 7, sun to sat", 7),
+/// One field of a cron line.
+struct Field {
+    name: &'static str,
+    /// Its values, in words.
+    range: &'static str,
+    count: u32,
+    /// Where a step without an end stops.
+    last: u32,
+}
+
+#[rustfmt::skip]
+const FIELDS: [Field; 6] = [
+    Field { name: "second", range: "0 to 59", count: 60, last: 59 },
+    Field { name: "minute", range: "0 to 59", count: 60, last: 59 },
+    Field { name: "hour", range: "0 to 23", count: 24, last: 23 },
+    Field { name: "day of month", range: "1 to 31", count: 31, last: 31 },
+    Field { name: "month", range: "1 to 12, jan to dec", count: 12, last: 12 },
+    Field { name: "day of week", range: "0 to 7, sun to sat", count: 7, last: 6 },
 ];
+/// The positions of the two fields of days. If both name days, either may match.
+const DAY_FIELDS: [usize; 2] = [3, 5];
 
 /// A cron line that fires, with its zone. Times are in milliseconds since 1970.
 #[derive(Debug, Clone)]
@@ -35,12 +47,14 @@ impl CronLine {
     /// # Errors
     ///
     /// If the line is wrong or never fires. The error names the field.
-    pub fn new(line: &str, zone: &Zone) -> Result<Self, CalendarError> {
+    pub fn new(line: &str, zone: &Zone, syntax: Syntax) -> Result<Self, CalendarError> {
         let line = line.trim().to_owned();
-        if !line.starts_with('@') {
-            check_fields(&line)?;
-        }
-        let Ok(cron) = line.parse::<Cron>() else {
+        let spelled = if line.starts_with('@') {
+            line.clone()
+        } else {
+            checked_fields(&line, syntax)?.join(" ")
+        };
+        let Ok(cron) = spelled.parse::<Cron>() else {
             return Err(CalendarError::Fields { line });
         };
         // croner searches up to its last year. A century has every date on every day of the week.
@@ -118,8 +132,35 @@ impl Calendar for CronLine {
     }
 }
 
-/// Parses each field among wildcards, because the errors of croner name none.
-fn check_fields(line: &str) -> Result<(), CalendarError> {
+/// Returns true if release 0.6.0 runs a line every day, and later ones only on the days it names.
+pub(super) fn has_other_days_in_0_6(line: &str) -> bool {
+    let has_both = |syntax| {
+        let fields = checked_fields(line, syntax).ok()?;
+        let is_any =
+            |position: usize| matches!(fields[position].split(',').next(), Some("*" | "?"));
+        Some(DAY_FIELDS.into_iter().filter(|day| !is_any(*day)).count())
+    };
+    (has_both(Syntax::V0_6), has_both(Syntax::V0_7)) == (Some(2), Some(1))
+}
+
+/// Spells a field so that croner reads it as Kubernetes does: `5/20` runs from 5 to the end, and
+/// `*/1` names no days.
+fn as_in_kubernetes(value: &str, field: &Field) -> String {
+    let items = value.split(',').map(|item| match item.split_once('/') {
+        Some(("*" | "?", "1")) => "*".to_owned(),
+        Some((start, step)) if !start.is_empty() && !start.contains(['*', '?', '-']) => {
+            format!("{start}-{}/{step}", field.last)
+        }
+        Some(_) | None => item.to_owned(),
+    });
+    // croner looks for a star only in the first item.
+    let mut items = Vec::from_iter(items);
+    items.sort_by_key(|item| item != "*");
+    items.join(",")
+}
+
+/// Returns all six fields. Parses each among wildcards, because the errors of croner name none.
+fn checked_fields(line: &str, syntax: Syntax) -> Result<Vec<String>, CalendarError> {
     let mut values: Vec<&str> = line.split_whitespace().collect();
     if values.len() == FIELDS.len() - 1 {
         values.insert(0, "0");
@@ -128,15 +169,19 @@ fn check_fields(line: &str) -> Result<(), CalendarError> {
         let line = line.to_owned();
         return Err(CalendarError::Fields { line });
     }
-    for (position, (field, range, count)) in FIELDS.into_iter().enumerate() {
-        let value = values[position];
+    let mut fields = Vec::new();
+    for (position, (field, value)) in FIELDS.iter().zip(values).enumerate() {
+        let spelled = match syntax {
+            Syntax::V0_6 => value.to_owned(),
+            Syntax::V0_7 => as_in_kubernetes(value, field),
+        };
         let mut alone = ["*"; FIELDS.len()];
-        alone[position] = value;
+        alone[position] = &spelled;
         // `*/90` looks like every 90 minutes, but would fire every hour.
         let has_long_step = value
             .split(',')
             .filter_map(|item| item.split_once('/')?.1.parse::<u32>().ok())
-            .any(|step| step > count);
+            .any(|step| step > field.count);
         let has_empty_item = value.split(',').any(str::is_empty);
         if has_long_step
             || has_empty_item
@@ -144,13 +189,14 @@ fn check_fields(line: &str) -> Result<(), CalendarError> {
         {
             return Err(CalendarError::Field {
                 line: line.to_owned(),
-                field,
+                field: field.name,
                 value: value.to_owned(),
-                range,
+                range: field.range,
             });
         }
+        fields.push(spelled);
     }
-    Ok(())
+    Ok(fields)
 }
 
 fn whole_second(time_ms: u64) -> Option<Timestamp> {

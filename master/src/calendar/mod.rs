@@ -4,14 +4,44 @@
 //! Zones come from the data in the binary, so all machines with one release agree.
 
 mod cron;
+mod placeholders;
 #[cfg(test)]
 mod tests;
 mod zone;
 
 pub use vivat_core::command::Due;
+pub use vivat_core::schedules::{Piece, Syntax, pieces};
+use vivat_shared::schedule::{ScheduleSpec, Trigger};
 
 pub use self::cron::CronLine;
+pub use self::placeholders::Filler;
 pub use self::zone::Zone;
+
+/// Says where release 0.6.0 and later ones read a schedule differently, and which reading it has.
+pub(crate) fn syntax_warnings(spec: &ScheduleSpec, zone: &Zone, syntax: Syntax) -> Vec<String> {
+    // Any time will do, if the zone's offset has a plus sign then.
+    let due = Due {
+        at_ms: 1_782_864_000_000,
+        previous_ms: 1_782_777_600_000,
+    };
+    let fill = |syntax| Filler::new(zone.clone(), syntax, due).fill_job(&spec.job);
+    let mut differences = Vec::new();
+    if matches!(&spec.trigger, Trigger::Cron(line) if cron::has_other_days_in_0_6(line)) {
+        differences.push("runs its cron line every day; later ones read `*/1` as `*`");
+    }
+    if fill(Syntax::V0_6) != fill(Syntax::V0_7) {
+        differences.push(
+            "also fills `${due}` and `{{due}}`, and leaves a `+` in the query of a URL; later ones \
+             keep `${due}`, write `{due}` for `{{due}}`, and encode that `+`",
+        );
+    }
+    let own = match syntax {
+        Syntax::V0_6 => "It keeps the reading of 0.6.0 until it is put again",
+        Syntax::V0_7 => "It has the later reading",
+    };
+    let warning = |difference| format!("release 0.6.0 {difference}. {own}");
+    differences.into_iter().map(warning).collect()
+}
 
 /// Why the times of a schedule cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,5 +1,6 @@
 //! `JobService`: what clients submit, watch and cancel.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::slice;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use vivat_proto::error::required;
 use vivat_proto::v1;
 use vivat_proto::v1::job_service_server::JobService;
 use vivat_shared::caller::Caller;
+use vivat_shared::health::silent_store_in;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 use vivat_shared::job_query::JobQuery;
@@ -224,6 +226,10 @@ impl JobService for Services {
         let (caller, request) = opened(request)?;
         let job = JobId(request.job);
         let running = self.leader()?.running_beside(job);
+        let statuses = self.leader()?.statuses(job).into_iter();
+        let silent_stores =
+            statuses.filter_map(|status| Some(silent_store_in(&status.text)?.to_owned()));
+        let silent_stores = Vec::from_iter(BTreeSet::from_iter(silent_stores));
         let explanation = self
             .read_job(&caller, job, |state, liveness| {
                 let queues = view::explain_queues(state, &caller, job, &running);
@@ -232,7 +238,12 @@ impl JobService for Services {
                     .or_else(|| view::reached_limit(state, job));
                 Some(v1::ExplainJobResponse {
                     reason: reason.as_ref().map_or("", WaitReason::word).to_owned(),
-                    lines: [queues.lines, view::explain(state, job, liveness)].concat(),
+                    lines: [
+                        queues.lines,
+                        silent_stores.clone(),
+                        view::explain(state, job, liveness),
+                    ]
+                    .concat(),
                 })
             })
             .await?;

@@ -6,7 +6,8 @@ use tonic::{Request, Response, Status};
 use vivat_core::apply::check_spec;
 use vivat_core::command::{Command, Rejection, Reply, ScheduleCommand};
 use vivat_core::schedules::{
-    Calendar, ClusterTime, advance_for_put, check_run_now, recent_window, skip_passed,
+    Calendar, ClusterTime, PAUSED_BY_HAND, Syntax, advance_for_put, check_run_now, recent_window,
+    run_remarks, skip_passed,
 };
 use vivat_core::state::Schedule;
 use vivat_core::{Level, State, view};
@@ -47,8 +48,11 @@ impl ScheduleService for Services {
             let former = state
                 .schedules()
                 .get(&spec.name)
-                .map(|former| (Arc::clone(former), Template::new(state, &former.spec)));
-            Ok((Template::new(state, &spec), former))
+                .map(|former| (Arc::clone(former), Template::stored(state, former)));
+            Ok((
+                Template::new(state, &spec, Syntax::at(state.level())),
+                former,
+            ))
         })
         .await?;
 
@@ -77,7 +81,7 @@ impl ScheduleService for Services {
         .await?;
         let name = spec.name.clone();
         propose(self, &caller, &name, ScheduleCommand::Put { spec, advance }).await?;
-        let view = read(self, |state, now| {
+        let mut view = read(self, |state, now| {
             Ok(view::schedule(
                 state,
                 state.schedules().get_for(&caller, &name)?,
@@ -85,6 +89,7 @@ impl ScheduleService for Services {
             ))
         })
         .await?;
+        view.warnings = template.warnings();
         Ok(Response::new(v1::PutScheduleResponse {
             schedule: Some(view.into()),
         }))
@@ -96,7 +101,10 @@ impl ScheduleService for Services {
     ) -> Result<Response<v1::ListSchedulesResponse>, Status> {
         let (caller, request) = opened(request)?;
         read(self, |state, now| {
-            let mut visible = state.schedules().list_for(&caller, &request.after);
+            let mut visible = state
+                .schedules()
+                .list_for(&caller, &request.after)
+                .filter(|schedule| !request.only_troubled || view::needs_attention(schedule, now));
             let schedules = visible
                 .by_ref()
                 .take(PAGE_SCHEDULES)
@@ -113,18 +121,19 @@ impl ScheduleService for Services {
         request: Request<v1::GetScheduleRequest>,
     ) -> Result<Response<v1::GetScheduleResponse>, Status> {
         let (caller, request) = opened(request)?;
-        let (view, template, after_ms) = read(self, |state, now| {
+        let (mut view, template, after_ms) = read(self, |state, now| {
             let schedule = state.schedules().get_for(&caller, &request.name)?;
             let after_ms = request
                 .after_ms
                 .unwrap_or(now.earliest_ms.max(schedule.last_due_ms));
             Ok((
                 view::schedule(state, schedule, now),
-                Template::new(state, &schedule.spec),
+                Template::stored(state, schedule),
                 after_ms,
             ))
         })
         .await?;
+        view.warnings = template.warnings();
         let count = request.count.min(DUE_TIMES_MAX) as usize;
         let due_ms = compute(self, move || {
             // A schedule that this release cannot read must still be shown and removed.
@@ -147,10 +156,8 @@ impl ScheduleService for Services {
         request: Request<v1::PauseScheduleRequest>,
     ) -> Result<Response<v1::PauseScheduleResponse>, Status> {
         let (caller, request) = opened(request)?;
-        let reason = match caller.owner() {
-            Some(name) => format!("{name} has paused it"),
-            None => "somebody has paused it".to_owned(),
-        };
+        let who = caller.owner().map_or("somebody", |name| name.as_str());
+        let reason = format!("{who}{PAUSED_BY_HAND}");
         propose(
             self,
             &caller,
@@ -192,11 +199,12 @@ impl ScheduleService for Services {
                 "the due time is in the future: name a past one, or none for now",
             ));
         }
-        let recent = read(self, |state, _| {
+        let (recent, remarks) = read(self, |state, _| {
             if request.due_ms.is_none() {
                 check_run_now(state.schedules(), &schedule)?;
             }
-            Ok(recent_window(state.schedules(), &schedule, at_ms))
+            let recent = recent_window(state.schedules(), &schedule, at_ms);
+            Ok((recent, run_remarks(state, &schedule, at_ms)))
         })
         .await?;
         let cron = template.cron()?;
@@ -211,7 +219,21 @@ impl ScheduleService for Services {
         let Reply::Job { job, .. } = reply else {
             return Err(unexpected(&reply));
         };
-        Ok(Response::new(v1::RunScheduleResponse { job: job.0 }))
+        Ok(Response::new(v1::RunScheduleResponse {
+            job: job.0,
+            remarks,
+        }))
+    }
+
+    async fn dismiss_gaps(
+        &self,
+        request: Request<v1::DismissGapsRequest>,
+    ) -> Result<Response<v1::DismissGapsResponse>, Status> {
+        let (caller, v1::DismissGapsRequest { name, due_ms }) = opened(request)?;
+        // Older masters could not read the entry.
+        self.check_level(Level::V0_7)?;
+        propose(self, &caller, &name, ScheduleCommand::Dismiss { due_ms }).await?;
+        Ok(Response::new(v1::DismissGapsResponse {}))
     }
 
     async fn remove_schedule(
@@ -288,7 +310,7 @@ async fn find(
 ) -> Result<(Arc<Schedule>, Template), Status> {
     read(services, |state, _| {
         let schedule = state.schedules().get_for(caller, name)?;
-        Ok((Arc::clone(schedule), Template::new(state, &schedule.spec)))
+        Ok((Arc::clone(schedule), Template::stored(state, schedule)))
     })
     .await
 }

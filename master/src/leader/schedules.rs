@@ -13,13 +13,13 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use vivat_core::State;
 use vivat_core::command::{Command, FilledJob, Reply, ScheduleCommand};
-use vivat_core::schedules::{ClusterTime, next_command};
+use vivat_core::schedules::{ClusterTime, Syntax, Waits, next_command};
 use vivat_core::state::Schedule;
 use vivat_shared::limits::{JOB_SPEC_BYTES_MAX, SUBMISSION_BYTES_MAX};
 use vivat_shared::schedule::{ScheduleSpec, Trigger};
 
 use super::Leader;
-use crate::calendar::{CalendarError, CronLine, Due, Zone};
+use crate::calendar::{CalendarError, CronLine, Due, Filler, Zone, syntax_warnings};
 use crate::raft::Handle;
 
 /// The longest sleep. Ends of jobs and changes of schedules wake the loop earlier.
@@ -32,6 +32,8 @@ const CLOCKS_INTERVAL: Duration = Duration::from_secs(5);
 const CLOCKS_DEADLINE: Duration = Duration::from_secs(2);
 /// If the clocks of the first majority differ by more, the other masters get this long to answer.
 const CLOCKS_TOLERANCE: Duration = Duration::from_millis(200);
+/// How often the leader looks for runs that wait for a person.
+const WAITS_INTERVAL: Duration = Duration::from_secs(15);
 /// Maximum number of schedules in one pass. The next pass takes the rest.
 const PASS_SCHEDULES_MAX: usize = 256;
 
@@ -99,38 +101,58 @@ pub(crate) struct Template {
     zone: Option<String>,
     cron_line: String,
     cron_zone: Option<String>,
+    syntax: Syntax,
+    cron_syntax: Syntax,
 }
 
 impl Template {
+    pub(crate) fn stored(state: &State, schedule: &Schedule) -> Self {
+        Self::new(state, &schedule.spec, schedule.syntax())
+    }
+
     /// Copies only texts, because no entry is applied while the state is read.
-    pub(crate) fn new(state: &State, spec: &Arc<ScheduleSpec>) -> Self {
+    pub(crate) fn new(state: &State, spec: &Arc<ScheduleSpec>, syntax: Syntax) -> Self {
         let schedules = state.schedules();
-        let (cron_line, cron_zone) = schedules
-            .chain(spec)
-            .find_map(|spec| match &spec.trigger {
-                Trigger::Cron(line) => Some((line.clone(), spec.zone.clone())),
-                Trigger::After(_) => None,
-            })
-            .unwrap_or_default();
+        let first = schedules.chain(spec).last().unwrap_or(spec);
+        let cron_line = match &first.trigger {
+            Trigger::Cron(line) => line.clone(),
+            Trigger::After(_) => String::new(),
+        };
+        let followed = schedules
+            .get(&first.name)
+            .filter(|_| first.name != spec.name);
         Self {
             spec: Arc::clone(spec),
             zone: schedules.zone(spec).map(str::to_owned),
             cron_line,
-            cron_zone,
+            cron_zone: first.zone.clone(),
+            syntax,
+            cron_syntax: followed.map_or(syntax, |followed| followed.syntax()),
         }
     }
 
     pub(crate) fn cron(&self) -> Result<CronLine, CalendarError> {
-        CronLine::new(&self.cron_line, &Zone::new(self.cron_zone.as_deref())?)
+        let zone = Zone::new(self.cron_zone.as_deref())?;
+        CronLine::new(&self.cron_line, &zone, self.cron_syntax)
+    }
+
+    /// Says where release 0.6.0 and later ones read it differently.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let zone = Zone::new(self.zone.as_deref());
+        zone.map_or_else(
+            |_| Vec::new(),
+            |zone| syntax_warnings(&self.spec, &zone, self.syntax),
+        )
     }
 
     /// Returns the job of a run, or the reason to refuse it. The job fits into a log entry.
     pub(crate) fn fill(&self, due: Due) -> Result<Box<FilledJob>, String> {
         let filled = Zone::new(self.zone.as_deref())
             .and_then(|zone| {
+                let filler = Filler::new(zone, self.syntax, due);
                 Ok(FilledJob {
-                    spec: zone.fill_job(&self.spec.job, due)?,
-                    submission: zone.fill_submission(&self.spec.submission, due)?,
+                    spec: filler.fill_job(&self.spec.job)?,
+                    submission: filler.fill_submission(&self.spec.submission)?,
                 })
             })
             .map_err(|error| error.to_string())?;
@@ -152,7 +174,32 @@ pub(super) async fn run(leader: Arc<Leader>) {
                 .ok();
         }
     };
-    leader.closed.run_until_cancelled(passes).await;
+    let both = futures_util::future::join(passes, watch_waits(&leader));
+    leader.closed.run_until_cancelled(both).await;
+}
+
+/// Notes the runs that have long waited for a person.
+async fn watch_waits(leader: &Leader) {
+    let speed = vivat_failpoint::setting(vivat_shared::health::SPEED_SET_BY_TESTS, 1);
+    let speed = u32::try_from(speed).unwrap_or(1).max(1);
+    let mut waits = Waits::default();
+    loop {
+        tokio::time::sleep(WAITS_INTERVAL / speed).await;
+        if !leader.raft.read(Waits::are_possible) {
+            waits = Waits::default();
+            continue;
+        }
+        let liveness = leader.liveness_for_views();
+        let age_ms = leader.raft.age_ms(leader.term) * u64::from(speed);
+        let commands = leader
+            .raft
+            .read(|state| waits.update(state, &liveness, age_ms));
+        if !commands.is_empty()
+            && let Err(error) = leader.propose(commands).await
+        {
+            tracing::debug!(term = leader.term, error = %error, "blocked runs not committed");
+        }
+    }
 }
 
 /// Proposes what is due. Returns how long to sleep.
@@ -178,7 +225,7 @@ async fn pass(leader: &Leader) -> Duration {
             .schedules()
             .awake(now_ms)
             .take(PASS_SCHEDULES_MAX)
-            .map(|schedule| (Arc::clone(schedule), Template::new(state, &schedule.spec)))
+            .map(|schedule| (Arc::clone(schedule), Template::stored(state, schedule)))
             .collect()
     });
     // Counting the missed times of a long outage takes milliseconds for each schedule.

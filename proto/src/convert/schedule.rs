@@ -3,7 +3,7 @@
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 use vivat_shared::schedule::{
-    Missed, Run, RunState, ScheduleSpec, ScheduleView, SkippedTimes, Trigger,
+    Gap, Missed, Run, RunState, ScheduleReport, ScheduleSpec, ScheduleView, SkippedTimes, Trigger,
 };
 use vivat_shared::submission::Submission;
 
@@ -82,6 +82,7 @@ impl From<ScheduleView> for v1::Schedule {
             wait_reason: view.wait_reason,
             is_overdue: view.is_overdue,
             runs: view.runs.into_iter().map(Into::into).collect(),
+            ..Self::default()
         }
     }
 }
@@ -103,6 +104,59 @@ impl TryFrom<v1::Schedule> for ScheduleView {
             is_overdue: view.is_overdue,
             runs: collect(view.runs)?,
         })
+    }
+}
+
+impl From<ScheduleReport> for v1::Schedule {
+    fn from(report: ScheduleReport) -> Self {
+        Self {
+            gaps: report.gaps.into_iter().map(Into::into).collect(),
+            is_stopped: report.is_stopped,
+            blocked_by: report.blocked_by,
+            covers_skipped: report.covers_skipped,
+            warnings: report.warnings,
+            ..report.view.into()
+        }
+    }
+}
+
+impl TryFrom<v1::Schedule> for ScheduleReport {
+    type Error = WireError;
+
+    fn try_from(wire: v1::Schedule) -> Result<Self, WireError> {
+        let mut report = Self::new(wire.clone().try_into()?);
+        report.gaps = wire.gaps.into_iter().map(Into::into).collect();
+        report.is_stopped = wire.is_stopped;
+        report.blocked_by = wire.blocked_by;
+        report.covers_skipped = wire.covers_skipped;
+        report.warnings = wire.warnings;
+        Ok(report)
+    }
+}
+
+impl From<Gap> for v1::ScheduleGap {
+    fn from(gap: Gap) -> Self {
+        Self {
+            window_start_ms: gap.window_start_ms,
+            first_ms: gap.first_ms,
+            last_ms: gap.last_ms,
+            count: gap.count,
+            reason: gap.reason,
+            refusal: gap.refusal,
+        }
+    }
+}
+
+impl From<v1::ScheduleGap> for Gap {
+    fn from(wire: v1::ScheduleGap) -> Self {
+        let mut gap = Self::default();
+        gap.window_start_ms = wire.window_start_ms;
+        gap.first_ms = wire.first_ms;
+        gap.last_ms = wire.last_ms;
+        gap.count = wire.count;
+        gap.reason = wire.reason;
+        gap.refusal = wire.refusal;
+        gap
     }
 }
 

@@ -61,6 +61,7 @@ pub const RULES: &[(&str, &[Rule])] = &[
             ("PauseSchedule", &[Submitter]),
             ("ResumeSchedule", &[Submitter]),
             ("RunSchedule", &[Submitter]),
+            ("DismissGaps", &[Submitter]),
             ("RemoveSchedule", &[Submitter]),
         ],
     ),

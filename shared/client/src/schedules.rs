@@ -4,7 +4,9 @@ use tonic::{Code, Status};
 use vivat_proto::error::{collect, required};
 use vivat_proto::v1;
 use vivat_shared::ids::JobId;
-use vivat_shared::schedule::{ScheduleSpec, ScheduleView, SkippedTimes};
+use vivat_shared::schedule::{
+    ScheduleReport, ScheduleSpec, ScheduleView, SkippedTimes, StartedRun,
+};
 
 use crate::error::ClientError;
 use crate::leader::LeaderClient;
@@ -40,10 +42,37 @@ impl ScheduleClient<'_> {
     ///
     /// See [`ScheduleClient`].
     pub async fn list(self) -> Result<Vec<ScheduleView>, ClientError> {
-        let mut all: Vec<ScheduleView> = Vec::new();
+        let reports = self.reports().await?;
+        Ok(reports.into_iter().map(|report| report.view).collect())
+    }
+
+    /// Like [`Self::list`], with the gaps of each schedule and all else that needs attention.
+    ///
+    /// # Errors
+    ///
+    /// See [`ScheduleClient`].
+    pub async fn reports(self) -> Result<Vec<ScheduleReport>, ClientError> {
+        self.pages(false).await
+    }
+
+    /// Returns the reports of the schedules that need attention. A leader before release 0.7.0
+    /// returns all.
+    ///
+    /// # Errors
+    ///
+    /// See [`ScheduleClient`].
+    pub async fn troubled(self) -> Result<Vec<ScheduleReport>, ClientError> {
+        self.pages(true).await
+    }
+
+    async fn pages(self, only_troubled: bool) -> Result<Vec<ScheduleReport>, ClientError> {
+        let mut all: Vec<ScheduleReport> = Vec::new();
         loop {
             let after = all.last().map(|last| last.name.clone()).unwrap_or_default();
-            let request = v1::ListSchedulesRequest { after };
+            let request = v1::ListSchedulesRequest {
+                after,
+                only_troubled,
+            };
             let answer = self
                 .0
                 .ask(Schedules::list_schedules, request)
@@ -68,6 +97,21 @@ impl ScheduleClient<'_> {
         after_ms: Option<u64>,
         count: u32,
     ) -> Result<(ScheduleView, Vec<u64>), ClientError> {
+        let (report, times_ms) = self.report(name, after_ms, count).await?;
+        Ok((report.view, times_ms))
+    }
+
+    /// Like [`Self::get`], with the schedule's gaps and all else that needs attention.
+    ///
+    /// # Errors
+    ///
+    /// See [`ScheduleClient`].
+    pub async fn report(
+        self,
+        name: &str,
+        after_ms: Option<u64>,
+        count: u32,
+    ) -> Result<(ScheduleReport, Vec<u64>), ClientError> {
         let request = v1::GetScheduleRequest {
             name: name.to_owned(),
             after_ms,
@@ -78,8 +122,8 @@ impl ScheduleClient<'_> {
             .ask(Schedules::get_schedule, request)
             .await
             .map_err(or_too_old)?;
-        let view = required(answer.schedule, "schedule")?.try_into()?;
-        Ok((view, answer.due_ms))
+        let report = required(answer.schedule, "schedule")?.try_into()?;
+        Ok((report, answer.due_ms))
     }
 
     /// Lets a schedule start no more runs. A job that runs goes on.
@@ -120,13 +164,28 @@ impl ScheduleClient<'_> {
     ///
     /// # Errors
     ///
-    /// Also if another run has not ended, or if the job is refused.
+    /// Also if another run has not ended, if the job is refused, or if the time has failed before
+    /// and its rows would be appended twice.
     pub async fn run(
         self,
         name: &str,
         due_ms: Option<u64>,
         key: &str,
     ) -> Result<JobId, ClientError> {
+        Ok(self.start(name, due_ms, key).await?.job)
+    }
+
+    /// Like [`Self::run`], with the leader's remarks.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`Self::run`].
+    pub async fn start(
+        self,
+        name: &str,
+        due_ms: Option<u64>,
+        key: &str,
+    ) -> Result<StartedRun, ClientError> {
         let request = v1::RunScheduleRequest {
             name: name.to_owned(),
             key: key.to_owned(),
@@ -137,7 +196,21 @@ impl ScheduleClient<'_> {
             .ask(Schedules::run_schedule, request)
             .await
             .map_err(or_too_old)?;
-        Ok(JobId(answer.job))
+        Ok(StartedRun::new(JobId(answer.job), answer.remarks))
+    }
+
+    /// Takes a due time off the list of gaps, or else all. A later run of such a time is a new job.
+    ///
+    /// # Errors
+    ///
+    /// Also if a master runs a release before 0.7.0.
+    pub async fn dismiss(self, name: &str, due_ms: Option<u64>) -> Result<(), ClientError> {
+        let request = v1::DismissGapsRequest {
+            name: name.to_owned(),
+            due_ms,
+        };
+        self.0.ask(Schedules::dismiss_gaps, request).await?;
+        Ok(())
     }
 
     /// Removes a schedule. A job that runs goes on.

@@ -14,9 +14,10 @@ pub use self::counters::{
 pub use self::figures::Figures;
 pub use self::reports::{add_old_spellings, load_start, plan_counters, remove_old_spellings};
 pub use self::texts::{
-    NO_WORKER_FOR_DATA, conflict_from_text, conflict_text, disk_limit_text, failed_inputs_json,
-    failed_inputs_text, is_disk_limit, is_refused_run, refusal_text, refused_run_text,
-    replan_reason, replan_reasons, replan_text, version_texts, versions_from_texts,
+    MAY_BE_VISIBLE, NO_WORKER_FOR_DATA, alert_text, conflict_from_text, conflict_text,
+    disk_limit_text, failed_inputs_json, failed_inputs_text, is_alert, is_disk_limit,
+    is_refused_run, refusal_text, refused_run_text, replan_reason, replan_reasons, replan_text,
+    version_texts, versions_from_texts,
 };
 use crate::passed_over::PassedOver;
 

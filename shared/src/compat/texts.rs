@@ -18,6 +18,9 @@ const WRONG_GUESS: &str = "guess: a record of CSV does not begin where a task ha
 const DISK_FULL: &str = "memory: a task spilled more than its worker's disk holds";
 /// The list of causes is released, so the masters' refusal of a run travels as that of a worker.
 const RUN_REFUSED_PREFIX: &str = "the run was refused: ";
+const ALERT_PREFIX: &str = "its schedule needs attention: ";
+/// Begins the last part of the reason of a job that has ended, although it may have committed.
+pub const MAY_BE_VISIBLE: &str = "the output may still be visible";
 /// An owner's limit travels as the cause `DiskFull`, or as the refusal `NotAllowed`.
 const DISK_LIMIT: &str = " within the disk limit of ";
 /// The refusal `NoRoom` has this text if workers are missing, rather than full.
@@ -41,16 +44,28 @@ pub fn refused_run_text(reason: &str) -> String {
     format!("{RUN_REFUSED_PREFIX}{reason}")
 }
 
+/// Returns the detail of the cause `Refused` for the job that tells of a schedule that has stopped.
+#[must_use]
+pub fn alert_text(reason: &str) -> String {
+    format!("{ALERT_PREFIX}{reason}")
+}
+
 /// Returns true if the detail of the cause `Refused` comes from [`refused_run_text`].
 #[must_use]
 pub fn is_refused_run(detail: &str) -> bool {
     detail.starts_with(RUN_REFUSED_PREFIX)
 }
 
+/// Returns true if it comes from [`alert_text`].
+#[must_use]
+pub fn is_alert(detail: &str) -> bool {
+    detail.starts_with(ALERT_PREFIX)
+}
+
 /// Returns the message of the cause `Refused`.
 #[must_use]
 pub fn refusal_text(detail: &str) -> String {
-    if is_refused_run(detail) {
+    if is_refused_run(detail) || is_alert(detail) {
         return detail.to_owned();
     }
     format!("refused by the worker: {detail}")

@@ -38,3 +38,16 @@ impl Detail for ScheduledRun {
     const KIND: &'static str = "runs-of-schedules";
     const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
 }
+
+/// The job only tells the owner of a schedule that it has stopped. Since level 6.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ScheduleAlert {
+    /// The state in the notification: `paused` or `blocked`.
+    #[prost(string, tag = "1")]
+    pub state: String,
+}
+
+impl Detail for ScheduleAlert {
+    const KIND: &'static str = "alerts-of-schedules";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
+}

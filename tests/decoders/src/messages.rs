@@ -28,7 +28,7 @@ use vivat_shared::job_query::JobQuery;
 use vivat_shared::keys::KeyRecord;
 use vivat_shared::logs::LogEntry;
 use vivat_shared::owner_limits::{LimitChange, Limits, OwnerUse};
-use vivat_shared::schedule::{ScheduleSpec, ScheduleView};
+use vivat_shared::schedule::{ScheduleReport, ScheduleSpec};
 use vivat_shared::timeline::AttemptSpan;
 use vivat_shared::view::{JobView, WorkerView};
 
@@ -209,7 +209,7 @@ const CHECKS: [Check; 190] = [
     message::<v1::WorkerSecrets>,
     |bytes| both::<v1::KeyRecord, KeyRecord>(bytes),
     |bytes| both::<v1::PutScheduleRequest, ScheduleSpec>(bytes),
-    |bytes| both::<v1::Schedule, ScheduleView>(bytes),
+    |bytes| both::<v1::Schedule, ScheduleReport>(bytes),
     |bytes| both::<v1::SetLimitsRequest, LimitChange>(bytes),
     |bytes| both::<v1::Limits, Limits>(bytes),
     |bytes| both::<v1::OwnerUse, OwnerUse>(bytes),
@@ -228,6 +228,8 @@ const CHECKS: [Check; 190] = [
     message::<v1::ResumeScheduleResponse>,
     message::<v1::RunScheduleRequest>,
     message::<v1::RunScheduleResponse>,
+    message::<v1::DismissGapsRequest>,
+    message::<v1::DismissGapsResponse>,
     message::<v1::RemoveScheduleRequest>,
     message::<v1::GetDemandResponse>,
     message::<v1::SlotDemand>,

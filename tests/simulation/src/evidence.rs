@@ -128,5 +128,9 @@ vivat_testkit::facts! {
     OwnCommitFound,
     CommandBegan,
     RunFired,
+    WindowAppended,
+    GapListed,
+    OperatorActed,
+    CommitUnanswered,
     MachineAdded,
 }

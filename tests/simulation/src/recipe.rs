@@ -67,6 +67,8 @@ pub enum Feature {
     Commands,
     /// Some jobs are submitted with the hash of a request.
     Requests,
+    /// Two schedules append to tables, and an operator follows their advice.
+    Pipeline,
 }
 
 /// The faults of every run.
@@ -113,7 +115,7 @@ const NEWER_FAULTS: [(Fault, u64); 14] = [
     (Fault::BackUpOrRestore, 1),
 ];
 
-const FEATURES: [(Feature, u64); 7] = [
+const FEATURES: [(Feature, u64); 8] = [
     (Feature::SlotLimit, 150),
     (Feature::LastingFaults, 600),
     (Feature::Autoscaler, 400),
@@ -121,6 +123,7 @@ const FEATURES: [(Feature, u64); 7] = [
     (Feature::Feeds, 400),
     (Feature::Commands, 300),
     (Feature::Requests, 300),
+    (Feature::Pipeline, 500),
 ];
 
 /// Returns every fault. The compiler reports a variant that is in none of the lists.
@@ -159,6 +162,10 @@ impl Recipe {
             if dice.chance(per_mille) {
                 recipe.features.insert(feature);
             }
+        }
+        // A backup knows nothing of the windows that have run since.
+        if recipe.has_fault(Fault::BackUpOrRestore) {
+            recipe.features.remove(&Feature::Pipeline);
         }
         recipe
     }

@@ -13,6 +13,7 @@ use crate::environment::Environment;
 use crate::event::{Caller, Event, Message, OpenCall};
 use crate::evidence::{Evidence, Fact};
 use crate::jobs;
+use crate::leader::pipeline::{self, Pipeline};
 use crate::master::Master;
 use crate::oracle::{Disks, Oracle, Violation};
 use crate::raft::Raft;
@@ -73,6 +74,7 @@ pub struct World {
     pub recipe: Recipe,
     pub strikes: Strikes,
     pub outside: Outside,
+    pub pipeline: Pipeline,
     /// The oracle at the time of a backup. It has the state.
     pub backup: Option<Oracle>,
     pub waits: Waits,
@@ -114,6 +116,7 @@ impl World {
             recipe,
             strikes,
             outside: Outside::default(),
+            pipeline: Pipeline::default(),
             backup: None,
             waits: Waits::default(),
             faulty: true,
@@ -358,6 +361,7 @@ impl World {
         }
         let last = self.submissions.last().and_then(|last| last.job);
         self.oracle.finish(&mut self.env, last);
+        pipeline::check_end(self);
         if self.env.evidence.count(Fact::JobSucceeded) == 0 {
             let detail = "not even the last job succeeded".to_owned();
             self.oracle.report(Violation::new("L1", detail));

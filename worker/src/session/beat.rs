@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
 use vivat_client::services::Tasks;
 use vivat_proto::v1;
-use vivat_shared::health::{Stillness, Wait};
+use vivat_shared::health::{Stillness, Wait, silent_store};
 use vivat_shared::ids::{AttemptId, DatasetId, JobId};
 use vivat_shared::view::WorkerLimit;
 
@@ -204,7 +204,11 @@ fn log_disk_change(before: &str, problem: &str) {
 
 fn progress(grant: &Grant, stillness: Stillness) -> v1::AttemptProgress {
     let counts = grant.progress.counts();
-    let status = grant.progress.status();
+    let silent = grant
+        .requests
+        .silent_store()
+        .map(|store| silent_store(&store));
+    let status = silent.or_else(|| grant.progress.status());
     v1::AttemptProgress {
         attempt: Some(grant.attempt.into()),
         bytes_done: grant.progress.bytes(),

@@ -1,4 +1,4 @@
-//! Tells a webhook or a command that a job has ended, or that it holds up its schedule.
+//! Tells a webhook or a command that a job has ended, or that its schedule is held up.
 //!
 //! An attempt may be repeated. The event and its id stay the same, so the receiver can recognize a
 //! repetition.
@@ -10,7 +10,7 @@ use vivat_engine::EngineError;
 use vivat_files::remote::RemoteError;
 use vivat_shared::attempt::Outcome;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::ScheduledRun;
+use vivat_shared::details::{ScheduleAlert, ScheduledRun};
 use vivat_shared::notify::{JobEvent, Notify};
 use vivat_shared::shown::with_sources;
 
@@ -65,7 +65,9 @@ pub(crate) fn run(
     event: &JobEvent,
 ) -> Result<Outcome, Fault> {
     let run = attempt.grant.details.get::<ScheduledRun>();
+    let alert = attempt.grant.details.get::<ScheduleAlert>();
     let state = match &run {
+        _ if let Some(alert) = &alert => alert.state.as_str(),
         Some(run) if run.is_refused => "refused",
         Some(_) if !event.state.is_final() => "overdue",
         Some(_) | None => event.state.word(),

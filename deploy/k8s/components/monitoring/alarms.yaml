@@ -109,6 +109,17 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: "{{ $value }} schedules have a run that is due, and has not started."
+        - alert: VivatScheduleHasGap
+          expr: max by (cluster, namespace) (vivat_master_schedule_gap_times) > 0
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $value }} due times of schedules lack a successful run."
+        - alert: VivatScheduleStopped
+          expr: max by (cluster, namespace) (vivat_master_schedules_stopped) > 0
+          labels: {severity: warning}
+          annotations:
+            summary: A schedule in {{ $labels.namespace }} starts no runs until somebody acts.
         - alert: VivatCertificateExpires
           expr: vivat_master_certificate_expiry_timestamp_seconds - time() < 3600
           for: 5m

@@ -114,6 +114,10 @@ fn join(
     {
         token.uses_left = token.uses_left.saturating_sub(1);
     }
+    // A client may have joined anew with fewer rights.
+    if Sort::from(identity.role) == Sort::Client {
+        schedules::pause_revoked(context);
+    }
     Ok(Reply::Done)
 }
 
@@ -133,10 +137,6 @@ pub(super) fn admit(
     member.token = token;
     if lists_keys {
         member.list_key(key, now_ms);
-    }
-    // A client may have joined anew with fewer rights.
-    if Sort::from(identity.role) == Sort::Client {
-        schedules::pause_revoked(state);
     }
     Ok(())
 }
@@ -179,7 +179,7 @@ fn judge(context: &mut Context<'_>, who: &Principal, shut_out: bool) -> Result<R
     let member = context.state.admission.member_mut(who, now_ms);
     let member = member.ok_or_else(|| limit(format!("{MEMBERS_MAX} members")))?;
     member.shut_out = shut_out;
-    schedules::pause_revoked(context.state);
+    schedules::pause_revoked(context);
     Ok(Reply::Done)
 }
 

@@ -1,6 +1,6 @@
 //! `RaiseLevel`: raises the level, so that masters may write the newer commands and formats.
 
-use super::Context;
+use super::{Context, schedules};
 use crate::command::{Rejection, Reply};
 use crate::level::Level;
 
@@ -16,6 +16,9 @@ pub(super) fn apply(context: &mut Context<'_>, term: u64, to: Level) -> Result<R
     let is_new = before == Level(0) && state.last_job == 0 && state.last_worker == 0;
     if before < Level::V0_6 && state.level >= Level::V0_6 && !is_new {
         state.upgraded_at_ms = state.now_ms;
+    }
+    if before < Level::V0_7 && state.level >= Level::V0_7 {
+        schedules::note_upgrade(state);
     }
     Ok(Reply::Done)
 }

@@ -79,7 +79,7 @@ fn begin_anew(context: &mut Context<'_>) {
         mark_restored_jobs(state);
     }
     state.seats.clear();
-    state.schedules.note_restore();
+    super::schedules::note_restore(context);
 }
 
 /// Tells the jobs that have not ended that they may have committed since the backup.

@@ -6,7 +6,7 @@
 use vivat_shared::details::{StoreAnswered, StoreGivenUp, StoreOutage};
 use vivat_shared::ids::{AttemptId, TaskId, WorkerId};
 use vivat_shared::run_time::RunReport;
-use vivat_shared::task_settings::outage_wait_ms;
+use vivat_shared::task_settings::{OUTAGE_WAIT, has, outage_wait_ms};
 
 use super::second_opinion::{bounded, doubt_outage};
 use crate::level::Level;
@@ -33,7 +33,7 @@ pub(super) fn note_outage(
     let mut outage = run.details.get::<StoreOutage>()?;
     let id = task.round.job;
     let job = state.job(id)?;
-    if !is_believed(job, &outage) || must_not_repeat(job, task, run) {
+    if !is_believed(state, job, &outage) || must_not_repeat(job, task, run) {
         return None;
     }
     let age_ms = state.age_ms;
@@ -68,13 +68,25 @@ pub(super) fn note_outage(
     Some(OutageResponse::Wait)
 }
 
-/// Returns false if the store may just have a wrong address: it has never answered this job.
-fn is_believed(job: &Job, outage: &StoreOutage) -> bool {
+/// Returns false if the store may just have a wrong address: it has never answered this job, or an
+/// earlier run of its schedule.
+fn is_believed(state: &State, job: &Job, outage: &StoreOutage) -> bool {
     let mut answered = job.reported.lasting.all::<StoreAnswered>();
     let wait = job.active().and_then(|active| active.store_wait.as_ref());
     outage.is_certain
         || wait.is_some_and(|wait| wait.store == outage.store)
         || answered.any(|known| known.store == outage.store)
+        || state.schedules.knows_store(job.id, &outage.store)
+        || is_run_that_waits(state, job)
+}
+
+/// Returns true for a run whose line has `--outage-wait`. Nobody watches it for a mistyped address.
+fn is_run_that_waits(state: &State, job: &Job) -> bool {
+    state.level >= Level::V0_7
+        && state.schedules.origins.contains_key(&job.id)
+        && job
+            .current_step()
+            .is_some_and(|step| has(step, OUTAGE_WAIT))
 }
 
 /// Ends the wait, if this accepted attempt was granted as a try or after one. An older attempt may

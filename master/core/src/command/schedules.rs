@@ -69,4 +69,8 @@ pub enum ScheduleCommand {
     },
     /// Tells the owner that this job holds up the next run.
     NotifyOverdue { job: JobId },
+    /// Says why this run needs a person, or that it no longer does. Since level 6.
+    NoteBlocked { job: JobId, reason: Option<String> },
+    /// Takes one due time off the list of gaps, or else all. Since level 6.
+    Dismiss { due_ms: Option<u64> },
 }

@@ -30,8 +30,8 @@ use crate::state::secrets::AnnouncedSecrets;
 use crate::state::timeline::{Span, SpanEnd};
 use crate::state::times::RunTimes;
 use crate::state::{
-    HealthRecords, Job, KeptKeys, KeptStages, Lifetime, Opinions, OwnerLimits, Repeats, Reported,
-    Reuse, Round, Schedules, Stages, State, StoreWait,
+    HealthRecords, Job, KeptKeys, KeptStages, Lifetime, Memory, Opinions, OwnerLimits, Repeats,
+    Reported, Reuse, Round, Schedules, Stages, State, StoreWait,
 };
 
 pub(super) const VERSION: u32 = 10;
@@ -83,6 +83,8 @@ enum Added<'s> {
     KeptKeys(Cow<'s, KeptKeys>),
     Schedules(Cow<'s, Schedules>),
     OwnerLimits(Cow<'s, OwnerLimits>),
+    /// Of the schedule with this name, which precedes it.
+    ScheduleMemory(Cow<'s, str>, Cow<'s, Memory>),
 }
 
 /// Appends version and body to `bytes`.
@@ -122,6 +124,12 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
     }
     if state.schedules != Schedules::default() {
         added.push(Added::Schedules(Cow::Borrowed(&state.schedules)));
+    }
+    for schedule in state.schedules.iter() {
+        if schedule.memory != Memory::default() {
+            let name = Cow::from(&schedule.spec.name);
+            added.push(Added::ScheduleMemory(name, Cow::Borrowed(&schedule.memory)));
+        }
     }
     if state.owner_limits != OwnerLimits::default() {
         added.push(Added::OwnerLimits(Cow::Borrowed(&state.owner_limits)));
@@ -332,6 +340,9 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         Added::Secrets(list, workers) => set_secrets(state, &list, workers)?,
         Added::KeptKeys(keys) => state.kept_keys = keys.into_owned(),
         Added::Schedules(schedules) => state.schedules = schedules.into_owned(),
+        Added::ScheduleMemory(name, memory) => state
+            .schedules
+            .update(&name, |schedule| schedule.memory = memory.into_owned())?,
         Added::OwnerLimits(limits) => state.owner_limits = limits.into_owned(),
         Added::UpgradedAt(at_ms) => state.upgraded_at_ms = at_ms,
         Added::CutOffRunner(id, worker) => {

@@ -14,8 +14,10 @@ use vivat_shared::schedule::{
     OVERDUE_AFTER_MS, Run, RunState, ScheduleSpec, SkippedTimes, Trigger,
 };
 
+use super::outcomes::Outcomes;
 use crate::command::{Due, Rejection, not_yours};
 use crate::limits::{RUNS_KEPT_MAX, SKIPPED_LISTED_MAX};
+use crate::schedules::{PAUSED_BY_HAND, Syntax};
 
 /// A success of the schedule that this one follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +53,17 @@ pub(crate) struct JobOrigin {
     pub(crate) is_refused: bool,
 }
 
+/// What a schedule has from level 6 on.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(crate) struct Memory {
+    pub(crate) syntax: Syntax,
+    pub(crate) outcomes: Outcomes,
+    /// The stores that have answered its runs, the latest first.
+    pub(crate) stores: Vec<String>,
+    /// Why its active run needs a person.
+    pub(crate) blocked_by: Option<String>,
+}
+
 /// One schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
@@ -80,6 +93,8 @@ pub struct Schedule {
     pub(crate) active: Option<ActiveRun>,
     /// The oldest first.
     pub(crate) runs: VecDeque<Run>,
+    #[serde(skip)]
+    pub(crate) memory: Memory,
 }
 
 impl Schedule {
@@ -100,7 +115,26 @@ impl Schedule {
             queue: VecDeque::new(),
             active: None,
             runs: VecDeque::new(),
+            memory: Memory::default(),
         }
+    }
+
+    #[must_use]
+    pub fn syntax(&self) -> Syntax {
+        self.memory.syntax
+    }
+
+    /// Returns true if the cluster has paused it, and no person.
+    pub(crate) fn is_stopped(&self) -> bool {
+        let reason = self.pause_reason.as_ref();
+        reason.is_some_and(|reason| !reason.ends_with(PAUSED_BY_HAND))
+    }
+
+    /// Returns the last run that has ended, if it has failed or was refused.
+    pub(crate) fn last_failure(&self) -> Option<&Run> {
+        let has_ended = |run: &&Run| !matches!(run.state, RunState::Running | RunState::Skipped);
+        let last = self.runs.iter().rfind(has_ended)?;
+        matches!(last.state, RunState::Failed | RunState::Refused).then_some(last)
     }
 
     pub(crate) fn owner(&self) -> Option<&Name> {
@@ -373,27 +407,29 @@ impl Schedules {
         Some(result)
     }
 
-    /// Pauses each schedule for which there is a reason. An earlier pause keeps its own.
-    pub(crate) fn pause_where(&mut self, reason: impl Fn(&Schedule) -> Option<String>) {
-        let affected: Vec<(Arc<str>, String)> = self
+    /// Pauses each schedule for which there is a reason, and returns their names. An earlier pause
+    /// keeps its own reason.
+    pub(crate) fn pause_where(
+        &mut self,
+        reason: impl Fn(&Schedule) -> Option<String>,
+    ) -> Vec<Arc<str>> {
+        let (names, reasons): (Vec<Arc<str>>, Vec<String>) = self
             .by_name
             .iter()
             .filter(|(_, schedule)| schedule.pause_reason.is_none())
             .filter_map(|(name, schedule)| Some((Arc::clone(name), reason(schedule)?)))
             .collect();
-        for (name, reason) in affected {
-            self.update(&name, |schedule| schedule.pause_reason = Some(reason));
+        for (name, reason) in names.iter().zip(reasons) {
+            self.update(name, |schedule| schedule.pause_reason = Some(reason));
         }
+        names
     }
 
-    /// Pauses all schedules after a restore. Their next windows must not reach back to the backup,
-    /// because runs may have covered that time.
-    pub(crate) fn note_restore(&mut self) {
-        let reason = "the masters come from a backup, which does not know what has run since";
-        self.pause_where(|_| Some(reason.to_owned()));
-        for schedule in self.by_name.values_mut() {
-            Arc::make_mut(schedule).window_start_ms = None;
-        }
+    /// Returns true if a store has answered an earlier run of the schedule of this job.
+    pub(crate) fn knows_store(&self, job: JobId, store: &str) -> bool {
+        let origin = self.origins.get(&job);
+        let schedule = origin.and_then(|origin| self.get(&origin.schedule));
+        schedule.is_some_and(|schedule| schedule.memory.stores.iter().any(|known| known == store))
     }
 
     /// Counts and lists a run, or gives a listed one its new state.

@@ -16,6 +16,7 @@ mod worker_queues;
 
 use vivat_shared::cause::JobFailure;
 use vivat_shared::compat;
+use vivat_shared::compat::MAY_BE_VISIBLE;
 use vivat_shared::details::StoreGivenUp;
 use vivat_shared::ids::JobId;
 use vivat_shared::submission::Submission;
@@ -31,7 +32,7 @@ pub use demand::{DEMAND_ROWS_MAX, slot_demand};
 pub use find::{JobsFound, TextSearch, with_failed_inputs};
 pub use mark::JobMark;
 pub use owner_limits::limits;
-pub use schedules::{ScheduleCounts, schedule, schedule_counts};
+pub use schedules::{ScheduleCounts, needs_attention, schedule, schedule_counts};
 pub use tasks_waiting::tasks_waiting;
 pub use timeline::{
     PartitionSizes, TimelineFacts, clock_time_ms, elections, facts, inputs, leaders, timeline,
@@ -152,16 +153,16 @@ fn reason(
     failure: Option<&JobFailure>,
     liveness: &LivenessView,
 ) -> String {
-    let unsettled = unsettled(job);
     let step = failure.and_then(|failure| failure.attempt);
     let step = step.and_then(|attempt| job.spec.steps.get(usize::from(attempt.task.round.step)));
     let program = step.map(|step| step.program.as_str());
     match (failure, job.state()) {
-        (Some(failure), _) if unsettled.is_empty() => failure.describe_for(job.id, program),
-        (Some(failure), _) => format!("{}; {unsettled}", failure.describe_for(job.id, program)),
+        (Some(failure), _) => with_doubt(failure.describe_for(job.id, program), job),
         (None, JobState::Queued | JobState::Running) => wait_reason(state, job.id, liveness)
             .map_or_else(String::new, |reason| reason.word().to_owned()),
-        (None, JobState::Succeeded | JobState::Failed | JobState::Cancelled) => unsettled,
+        (None, JobState::Succeeded | JobState::Failed | JobState::Cancelled) => {
+            with_doubt(String::new(), job)
+        }
     }
 }
 
@@ -170,17 +171,21 @@ fn submitted_by(state: &State, job: JobId) -> &str {
     typed.map_or("", |typed| &typed.submitted_by)
 }
 
-/// Describes what is not known about an ended job's output; empty if everything is known.
-fn unsettled(job: &Job) -> String {
+/// Adds to the reason of a job's end that its output may be visible, if that is so.
+pub(crate) fn with_doubt(reason: String, job: &Job) -> String {
     let Life::Ended(ended) = &job.life else {
-        return String::new();
+        return reason;
     };
-    ended.unsettled_commit.map_or_else(String::new, |attempt| {
-        if job.reported.failure.get::<StoreGivenUp>().is_some() {
-            return format!("the output may still be visible: {attempt} got no answer");
-        }
-        format!("the output may still be visible: {attempt} was lost while it committed")
-    })
+    let Some(attempt) = ended.unsettled_commit else {
+        return reason;
+    };
+    let fate = if job.reported.failure.get::<StoreGivenUp>().is_some() {
+        "got no answer"
+    } else {
+        "was lost while it committed"
+    };
+    let separator = if reason.is_empty() { "" } else { "; " };
+    format!("{reason}{separator}{MAY_BE_VISIBLE}: {attempt} {fate}")
 }
 
 /// How far a job has come.

@@ -1,16 +1,17 @@
 //! What users and metrics see of schedules.
 
 use vivat_shared::identity::Name;
-use vivat_shared::schedule::{OVERDUE_AFTER_MS, RunState, ScheduleView};
+use vivat_shared::schedule::{Gap, OVERDUE_AFTER_MS, RunState, ScheduleReport, ScheduleView};
 use vivat_shared::view::JobState;
 
-use crate::schedules::ClusterTime;
-use crate::state::{RunCounts, Schedule, State};
+use super::with_doubt;
+use crate::schedules::{ClusterTime, RunPlan, Starter, appends_window, named_ends, plan_run};
+use crate::state::{Outcome, RunCounts, Schedule, State, TimeRange};
 
 /// Clocks that differ by less are no reason for a wait.
 const SPREAD_SHOWN_MS: u64 = 1_000;
 
-/// The numbers of schedules in each condition. A paused one counts only as that.
+/// The numbers of schedules in each condition. A paused one counts as neither failed nor overdue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ScheduleCounts {
     pub active: u64,
@@ -20,21 +21,30 @@ pub struct ScheduleCounts {
     /// That run was refused.
     pub refused: u64,
     pub overdue: u64,
+    /// Those of the paused ones that the cluster has paused.
+    pub stopped: u64,
+    /// Their run needs a person.
+    pub blocked: u64,
+    /// The due times in the gaps of all schedules.
+    pub gap_times: u64,
     pub runs: RunCounts,
 }
 
 /// Returns a schedule for display.
 #[must_use]
-pub fn schedule(state: &State, schedule: &Schedule, now: ClusterTime) -> ScheduleView {
+pub fn schedule(state: &State, schedule: &Schedule, now: ClusterTime) -> ScheduleReport {
     let mut runs = Vec::from(schedule.runs.clone());
     for run in &mut runs {
         let job = run.job.and_then(|job| state.job(job));
         if job.is_some_and(|job| job.state() == JobState::Queued) {
             run.state = RunState::Queued;
         }
+        if let Some(job) = job {
+            run.reason = with_doubt(std::mem::take(&mut run.reason), job);
+        }
     }
     let spec = &schedule.spec;
-    ScheduleView {
+    let mut report = ScheduleReport::new(ScheduleView {
         name: spec.name.clone(),
         owner: schedule.owner().map(Name::to_string).unwrap_or_default(),
         trigger: spec.trigger.clone(),
@@ -46,7 +56,55 @@ pub fn schedule(state: &State, schedule: &Schedule, now: ClusterTime) -> Schedul
         wait_reason: wait_reason(schedule, now),
         is_overdue: is_overdue(schedule, now),
         runs,
+    });
+    report.gaps = gaps(schedule)
+        .map(|range| gap(state, schedule, range))
+        .collect();
+    report.is_stopped = schedule.is_stopped();
+    report.blocked_by.clone_from(&schedule.memory.blocked_by);
+    report.covers_skipped = schedule.follows().is_none()
+        && schedule.window_start_ms.is_some()
+        && appends_window(schedule);
+    report
+}
+
+/// Returns the times without a success. A job that names no time makes up for them in its next run.
+fn gaps(schedule: &Schedule) -> impl Iterator<Item = &TimeRange> {
+    let outcomes = &schedule.memory.outcomes;
+    let are_listed = outcomes.open().next().is_some()
+        && !named_ends(&schedule.spec.job, schedule.syntax()).is_empty();
+    outcomes.open().filter(move |_| are_listed)
+}
+
+fn gap(state: &State, schedule: &Schedule, range: &TimeRange) -> Gap {
+    let mut gap = Gap::default();
+    gap.window_start_ms = range.first.previous_ms;
+    gap.first_ms = range.first.at_ms;
+    gap.last_ms = range.last_ms;
+    gap.count = range.count();
+    gap.reason = match range.outcome {
+        Outcome::Unsettled(job) => format!("{job} may have committed"),
+        Outcome::Partial => "inputs were left out".to_owned(),
+        Outcome::Unknown => "the masters do not know what has run".to_owned(),
+        Outcome::Failed | Outcome::Succeeded | Outcome::Mended | Outcome::Dismissed => {
+            "no run has succeeded".to_owned()
+        }
+    };
+    if let RunPlan::Refuse(refusal) = plan_run(state, schedule, gap.first_ms, Starter::User) {
+        gap.refusal = Some(refusal.to_owned());
     }
+    gap
+}
+
+/// Returns true if somebody should look at a schedule.
+#[must_use]
+pub fn needs_attention(schedule: &Schedule, now: ClusterTime) -> bool {
+    let is_failing = schedule.pause_reason.is_none() && schedule.last_failure().is_some();
+    is_failing
+        || is_overdue(schedule, now)
+        || schedule.is_stopped()
+        || schedule.memory.blocked_by.is_some()
+        || gaps(schedule).next().is_some()
 }
 
 /// Counts all schedules. Without the time, which only a leader has, it counts only their runs.
@@ -60,15 +118,14 @@ pub fn schedule_counts(state: &State, now: Option<ClusterTime>) -> ScheduleCount
         return counts;
     };
     for schedule in state.schedules.iter() {
+        counts.gap_times += gaps(schedule).map(TimeRange::count).sum::<u64>();
+        counts.stopped += u64::from(schedule.is_stopped());
+        counts.blocked += u64::from(schedule.memory.blocked_by.is_some());
         if schedule.pause_reason.is_some() {
             counts.paused += 1;
             continue;
         }
-        let last_end = schedule
-            .runs
-            .iter()
-            .map(|run| run.state)
-            .rfind(|run| !matches!(run, RunState::Running | RunState::Skipped));
+        let last_end = schedule.last_failure().map(|run| run.state);
         counts.active += 1;
         counts.failed += u64::from(last_end == Some(RunState::Failed));
         counts.refused += u64::from(last_end == Some(RunState::Refused));

@@ -7,6 +7,7 @@
 //! fire NAME TIME [revision=N] what a late or wrong leader might propose
 //! pause NAME                  resume NAME TIME
 //! run NAME TIME KEY           remove-schedule NAME
+//! dismiss NAME [due=TIME]     note-blocked NAME JOB [reason=WORD]
 //! request KEY HASH [OPTIONS OF A JOB]
 //! mark-upload DATASET
 //! ```
@@ -15,7 +16,7 @@ use std::sync::Arc;
 
 use vivat_core::State;
 use vivat_core::command::{Advance, Command, DataCommand, FilledJob, ScheduleCommand};
-use vivat_core::schedules::{Calendar, advance_for_put, next_command, skip_passed};
+use vivat_core::schedules::{Calendar, PAUSED_BY_HAND, advance_for_put, next_command, skip_passed};
 use vivat_core::state::Schedule;
 use vivat_shared::details::Details;
 use vivat_shared::query::{APPEND, DELTA, PARTS_FORMAT};
@@ -116,7 +117,7 @@ pub fn command(words: &Words<'_>, state: &State) -> Option<Command> {
             job: Ok(job(schedule())),
         },
         "pause" => ScheduleCommand::Pause {
-            reason: "by hand".to_owned(),
+            reason: format!("somebody{PAUSED_BY_HAND}"),
         },
         "resume" => ScheduleCommand::Resume {
             revision: schedule().revision,
@@ -127,6 +128,13 @@ pub fn command(words: &Words<'_>, state: &State) -> Option<Command> {
             key: words.key(3),
             due: calendar().due(time_ms()),
             job: job(schedule()),
+        },
+        "dismiss" => ScheduleCommand::Dismiss {
+            due_ms: Some(words.option("due", 0_u64) * 1_000).filter(|due_ms| *due_ms > 0),
+        },
+        "note-blocked" => ScheduleCommand::NoteBlocked {
+            job: words.parse(2),
+            reason: words.options.get("reason").map(ToString::to_string),
         },
         "remove-schedule" => ScheduleCommand::Remove,
         _ => return None,

@@ -71,6 +71,7 @@ pub const AUDITS: &[(&str, &[Method])] = &[
             ("PauseSchedule", Line(objects::pause_schedule)),
             ("ResumeSchedule", Line(objects::resume_schedule)),
             ("RunSchedule", Line(objects::run_schedule)),
+            ("DismissGaps", Line(objects::dismiss_gaps)),
             ("RemoveSchedule", Line(objects::remove_schedule)),
         ],
     ),

@@ -73,6 +73,11 @@ pub(super) fn run_schedule(call: Messages<'_>) -> Option<Object> {
     Some(Object::from_name(&request.name).with_id(job))
 }
 
+pub(super) fn dismiss_gaps(call: Messages<'_>) -> Option<Object> {
+    let request: v1::DismissGapsRequest = call.decode_request()?;
+    Some(Object::from_name(&request.name))
+}
+
 pub(super) fn remove_schedule(call: Messages<'_>) -> Option<Object> {
     let request: v1::RemoveScheduleRequest = call.decode_request()?;
     Some(Object::from_name(&request.name))

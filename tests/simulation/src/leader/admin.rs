@@ -5,16 +5,17 @@ use std::sync::Arc;
 
 use vivat_core::State;
 use vivat_core::command::{
-    Command, DataCommand, FilledJob, ScheduleCommand, SeatChange, SeatCommand, ShareCommand,
+    Command, DataCommand, Due, FilledJob, ScheduleCommand, SeatChange, SeatCommand, ShareCommand,
 };
 use vivat_core::schedules::{Calendar, advance_for_put, next_command, skip_passed};
 use vivat_core::state::Schedule;
 use vivat_shared::details::Details;
 use vivat_shared::ids::{JobId, Seat, WorkerId};
+use vivat_shared::job::JobSpec;
 use vivat_shared::schedule::{Missed, ScheduleSpec, Trigger};
 use vivat_shared::submission::Submission;
 
-use super::{Purpose, leaving};
+use super::{Purpose, leaving, pipeline};
 use crate::event::MasterAt;
 use crate::evidence::Fact;
 use crate::jobs;
@@ -24,11 +25,13 @@ use crate::world::World;
 
 /// The first schedule is due every few seconds, and the second follows it.
 const SCHEDULES: [&str; 2] = ["first", "follower"];
-const PERIOD_MS: u64 = 5_000;
+pub(super) const PERIOD_MS: u64 = 5_000;
+/// The parameter of a job that gets the window of its run.
+pub(super) const WINDOW: &str = "window";
 /// The numbers of their jobs begin here.
 const FIRST_NUMBER: usize = 100;
 
-struct Periodic;
+pub(super) struct Periodic;
 
 impl Calendar for Periodic {
     fn after(&self, time_ms: u64) -> Option<u64> {
@@ -103,40 +106,55 @@ fn change_schedule(dice: &mut Prng, state: &State, now_ms: u64) -> Command {
             revision: known.revision,
             key: format!("run-{now_ms}"),
             due: Periodic.due(now_ms),
-            job: filled(known),
+            job: filled(known, Periodic.due(now_ms)),
         },
-        (_, _) => put(position, known, dice.chance(500), now_ms),
+        (_, _) => {
+            let followed = (position > 0).then_some(SCHEDULES[0]);
+            let job = jobs::scheduled(FIRST_NUMBER + position);
+            return put(&name, followed, job, known, dice.chance(500), now_ms);
+        }
     };
     Command::Schedule { name, command }
 }
 
-fn put(position: usize, known: Option<&Schedule>, runs_all: bool, now_ms: u64) -> ScheduleCommand {
-    let (trigger, calendar) = if position == 0 {
-        (Trigger::Cron("periodic".to_owned()), Some(&Periodic))
-    } else {
-        (Trigger::After(SCHEDULES[0].to_owned()), None)
+pub(super) fn put(
+    name: &str,
+    followed: Option<&str>,
+    job: JobSpec,
+    known: Option<&Schedule>,
+    runs_all: bool,
+    now_ms: u64,
+) -> Command {
+    let (trigger, calendar) = match followed {
+        None => (Trigger::Cron("periodic".to_owned()), Some(&Periodic)),
+        Some(followed) => (Trigger::After(followed.to_owned()), None),
     };
     let spec = ScheduleSpec {
-        name: SCHEDULES[position].to_owned(),
+        name: name.to_owned(),
         trigger,
         zone: None,
         missed: if runs_all { Missed::All } else { Missed::Last },
-        job: jobs::scheduled(FIRST_NUMBER + position),
+        job,
         submission: Submission::default(),
         details: Details::default(),
         line: String::new(),
     };
-    ScheduleCommand::Put {
-        spec: Arc::new(spec),
-        advance: advance_for_put(known.zip(Some(&Periodic)), calendar, now_ms),
+    Command::Schedule {
+        name: name.to_owned(),
+        command: ScheduleCommand::Put {
+            spec: Arc::new(spec),
+            advance: advance_for_put(known.zip(Some(&Periodic)), calendar, now_ms),
+        },
     }
 }
 
-fn filled(schedule: &Schedule) -> Box<FilledJob> {
-    Box::new(FilledJob {
-        spec: schedule.spec.job.clone(),
-        submission: Submission::default(),
-    })
+pub(super) fn filled(schedule: &Schedule, due: Due) -> Box<FilledJob> {
+    let mut spec = schedule.spec.job.clone();
+    if let Some(window) = spec.steps[0].parameters.get_mut(WINDOW) {
+        *window = format!("{} {}", due.previous_ms, due.at_ms);
+    }
+    let submission = Submission::default();
+    Box::new(FilledJob { spec, submission })
 }
 
 /// Starts the runs that are due. After the faults, it pauses the schedules, so that all jobs end.
@@ -144,8 +162,10 @@ pub(super) fn run_schedules(world: &mut World, at: MasterAt) {
     let now_ms = true_time_ms(world.env.now_ms);
     let mut commands = Vec::new();
     for schedule in world.masters[at].state.schedules().iter() {
-        let command = if world.faulty {
-            next_command(schedule, &Periodic, now_ms, &|_| Ok(filled(schedule)))
+        let command = if world.faulty || pipeline::is_follower(&schedule.spec.name) {
+            next_command(schedule, &Periodic, now_ms, &|due| {
+                Ok(filled(schedule, due))
+            })
         } else {
             let reason = "the run ends".to_owned();
             let is_running = schedule.pause_reason.is_none();

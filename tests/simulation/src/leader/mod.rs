@@ -10,6 +10,7 @@ mod ahead;
 mod data;
 mod health;
 mod leaving;
+pub mod pipeline;
 mod reuse;
 mod serve;
 mod sessions;

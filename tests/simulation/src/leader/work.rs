@@ -341,6 +341,7 @@ impl World {
         health::follow_demand(self, at, age_ms);
         leaving::stop_drained(self, at);
         admin::run_schedules(self, at);
+        super::pipeline::operate(self, at);
         self.do_duties(at);
         self.do_data(at);
         self.hand_over(at);

@@ -182,7 +182,8 @@ impl Oracle {
             }
         }
         for (command, reply) in append.proposal.commands.iter().zip(&applied.replies) {
-            if let (Command::RetryJob { job, .. }, Reply::Retried { .. }) = (command, reply)
+            if let (Command::RetryJob { job, .. }, Reply::Retried { .. })
+            | (Command::Schedule { .. }, Reply::Job { job, .. }) = (command, reply)
                 && self.is_retried(&before, *job)
             {
                 self.account(*job).submitted_at_ms = append.sent_at_ms;

@@ -17,6 +17,7 @@ use super::{Held, Mount};
 use crate::event::MachineAt;
 use crate::evidence::Fact;
 use crate::jobs::{self, APPENDS, Nature, READS_FEED, USES_STORE};
+use crate::leader::pipeline;
 use crate::oracle::Violation;
 use crate::world::World;
 
@@ -103,14 +104,7 @@ pub(super) fn meet(
         return None;
     }
     if world.outside.is_store_away && jobs::has(&held.spec, USES_STORE) {
-        world.env.note(Fact::StoreWasAway);
-        told.add(&StoreOutage {
-            store: "s3://lake".to_owned(),
-            answer: "503".to_owned(),
-            is_certain: true,
-        });
-        let detail = "the store is away".to_owned();
-        return Some(failed(FailureCause::Storage { detail }));
+        return Some(miss_store(world, told));
     }
     if faults.is_full && task.kind == TaskKind::Map {
         let what = "a segment".to_owned();
@@ -137,9 +131,26 @@ pub(super) fn meet(
     if appends && task.kind == TaskKind::Plan {
         plan_append(world, held, told);
     } else if appends && task.kind == TaskKind::Commit {
-        commit_append(world, held);
+        let is_new_window = commit_append(world, held) && pipeline::note_append(world, &held.spec);
+        // The store takes the commit, and goes away before it answers.
+        if is_new_window && world.faulty && world.env.dice.chance(300) {
+            world.env.note(Fact::CommitUnanswered);
+            world.outside.is_store_away = true;
+            return Some(miss_store(world, told));
+        }
     }
     None
+}
+
+fn miss_store(world: &mut World, told: &mut Details) -> Outcome {
+    world.env.note(Fact::StoreWasAway);
+    told.add(&StoreOutage {
+        store: "s3://lake".to_owned(),
+        answer: "503".to_owned(),
+        is_certain: true,
+    });
+    let detail = "the store is away".to_owned();
+    failed(FailureCause::Storage { detail })
 }
 
 /// Tells that a plan finds no table. Returns true if it leaves the task to another worker.
@@ -227,17 +238,19 @@ fn plan_append(world: &mut World, held: &Held, told: &mut Details) {
     });
 }
 
-/// Adds the job's rows to the table, unless its transaction id has risen since its plan.
-fn commit_append(world: &mut World, held: &Held) {
+/// Adds the job's rows to the table, unless its transaction id has risen since its plan. Returns
+/// true if it has added them.
+fn commit_append(world: &mut World, held: &Held) -> bool {
     let job = held.assignment.attempt.job();
     let Some(known) = world.oracle.state().job(job) else {
-        return;
+        return false;
     };
     let rows = (job, known.submitted_at_ms);
     let outside = &mut world.outside;
     let commits = outside.transactions.get(&job).copied().unwrap_or(0);
     let start = held.assignment.details.get::<LoadStart>();
-    let is_right = if start.is_some_and(|start| commits <= start.commits) {
+    let is_new = start.is_some_and(|start| commits <= start.commits);
+    let is_right = if is_new {
         world.env.note(Fact::TableCommitted);
         outside
             .transactions
@@ -251,4 +264,5 @@ fn commit_append(world: &mut World, held: &Held) {
         let detail = format!("the table does not have the rows of {job} exactly once");
         world.oracle.report(Violation::new("commit once", detail));
     }
+    is_new
 }

@@ -1,5 +1,7 @@
 //! Commands about schedules. `put` defines them, and `runs` creates their jobs and follows them.
 
+mod alerts;
+mod memory;
 mod put;
 mod runs;
 
@@ -7,12 +9,13 @@ use std::sync::Arc;
 
 use vivat_shared::ids::JobId;
 
+pub(super) use self::memory::note_upgrade;
 pub(super) use self::runs::{check_retry, note_end, note_retry};
 use super::Context;
 use super::effects::owe;
 use crate::command::{Advance, Event, Rejection, Reply, ScheduleCommand};
 use crate::level::Level;
-use crate::schedules::summarize;
+use crate::schedules::{PAUSED_BY_HAND, summarize};
 use crate::state::{Admission, Schedule, Schedules, State};
 
 pub(super) fn apply(
@@ -28,13 +31,7 @@ pub(super) fn apply(
         .cloned();
     match command {
         ScheduleCommand::Put { spec, advance } => put::apply(context, spec, advance),
-        ScheduleCommand::Pause { reason } => {
-            found?;
-            context.state.schedules.update(name, |schedule| {
-                schedule.pause_reason.get_or_insert_with(|| reason.clone());
-            });
-            Ok(Reply::Done)
-        }
+        ScheduleCommand::Pause { reason } => Ok(pause(context, found?.as_ref(), reason)),
         ScheduleCommand::Resume { revision, advance } => {
             let schedule = unchanged(found?, *revision)?;
             resume(context.state, &schedule, advance)
@@ -59,14 +56,50 @@ pub(super) fn apply(
             runs::run_by_hand(context, &schedule, key, *due, job)
         }
         ScheduleCommand::NotifyOverdue { job } => notify_overdue(context, found?.as_ref(), *job),
+        ScheduleCommand::NoteBlocked { job, reason } => {
+            alerts::note_blocked(context, found?.as_ref(), *job, reason.as_ref())
+        }
+        ScheduleCommand::Dismiss { due_ms } => {
+            context.check_level(Level::V0_7)?;
+            found?;
+            let schedules = &mut context.state.schedules;
+            schedules.update(name, |schedule| schedule.memory.outcomes.dismiss(*due_ms));
+            Ok(Reply::Done)
+        }
     }
 }
 
+/// A person who pauses a schedule that the cluster has paused takes note of that.
+fn pause(context: &mut Context<'_>, schedule: &Schedule, reason: &str) -> Reply {
+    let is_by_hand = reason.ends_with(PAUSED_BY_HAND);
+    let takes_note = is_by_hand && schedule.is_stopped() && context.state.level >= Level::V0_7;
+    if schedule.pause_reason.is_none() || takes_note {
+        let name = schedule.spec.name.as_str();
+        let schedules = &mut context.state.schedules;
+        schedules.update(name, |own| own.pause_reason = Some(reason.to_owned()));
+        if !is_by_hand {
+            alerts::notify_pauses(context, &[name.into()]);
+        }
+    }
+    Reply::Done
+}
+
 /// Pauses the schedules whose owners have lost their rights.
-pub(super) fn pause_revoked(state: &mut State) {
-    state
+pub(super) fn pause_revoked(context: &mut Context<'_>) {
+    let state = &mut *context.state;
+    let paused = state
         .schedules
         .pause_where(|schedule| revocation(&state.admission, schedule));
+    alerts::notify_pauses(context, &paused);
+}
+
+/// Pauses all schedules after a restore.
+pub(super) fn note_restore(context: &mut Context<'_>) {
+    let reason = "the masters come from a backup, which does not know what has run since";
+    memory::note_restore(context.state);
+    let schedules = &mut context.state.schedules;
+    let paused = schedules.pause_where(|_| Some(reason.to_owned()));
+    alerts::notify_pauses(context, &paused);
 }
 
 fn revocation(admission: &Admission, schedule: &Schedule) -> Option<String> {

@@ -15,6 +15,7 @@ use crate::command::{Advance, Rejection, Reply, not_yours};
 use crate::limits::{
     OWNER_SCHEDULE_BYTES_MAX, OWNER_SCHEDULES_MAX, SCHEDULE_BYTES_MAX, SCHEDULES_MAX,
 };
+use crate::schedules::Syntax;
 use crate::state::{ActiveRun, Lifetime, Schedule, State};
 
 pub(super) fn apply(
@@ -38,9 +39,11 @@ pub(super) fn apply(
     }
     let spec_bytes = postcard::experimental::serialized_size(spec).unwrap_or(usize::MAX) as u64;
     check_quota(state, owner.as_ref(), name, spec_bytes)?;
+    let syntax = Syntax::at(state.level);
     let has_new_times = is_new
         || former.spec.trigger != spec.trigger
-        || former.follows().is_none() && former.spec.zone != spec.zone;
+        || former.follows().is_none()
+            && (former.spec.zone != spec.zone || former.syntax() != syntax);
     if has_new_times {
         check_advance(&former, advance)?;
     }
@@ -73,6 +76,7 @@ pub(super) fn apply(
         schedule.revision = revision;
         schedule.uploads = uploads;
         schedule.active = active;
+        schedule.memory.syntax = syntax;
         schedule.identity = match &context.caller {
             Caller::Local => None,
             Caller::Known(identity) => Some(identity.clone()),

@@ -13,13 +13,13 @@ use vivat_shared::schedule::{Run, RunState, SkippedTimes};
 use vivat_shared::shown::shorten;
 use vivat_shared::task_settings::{self, EARLIER, REUSE};
 
-use super::{changed, check_not_revoked, conflict};
+use super::{changed, check_not_revoked, conflict, memory};
 use crate::apply::effects::fail_job;
-use crate::apply::{Context, describe_job, submit_job};
+use crate::apply::{Context, describe_job, retry_job, submit_job};
 use crate::command::{Advance, Due, FilledJob, Rejection, Reply};
 use crate::limits::{QUEUED_RUNS_MAX, REASON_BYTES_MAX, REFUSED_JOB_INTERVAL_MS};
-use crate::schedules::summarize;
-use crate::state::{ActiveRun, Job, JobEnd, JobOrigin, Life, QueuedRun, Schedule, State};
+use crate::schedules::{RunPlan, Starter, plan_run, retry_problem, summarize};
+use crate::state::{ActiveRun, Job, JobEnd, JobOrigin, Life, Outcome, QueuedRun, Schedule, State};
 
 /// Uses up a due time, even if its job is refused: the next one must still start.
 pub(super) fn fire(
@@ -61,6 +61,28 @@ pub(super) fn fire(
 
     act_as_owner(context, schedule);
     let key = free_key(context.state, schedule);
+    let refusal = match plan_run(context.state, schedule, due.at_ms, Starter::Trigger) {
+        RunPlan::NewJob => None,
+        RunPlan::Continue(job) => {
+            let retries = context.state.job(job).map_or(0, |job| job.retries);
+            match continue_job(context, &format!("{key}-{retries}"), job) {
+                Ok(reply) => return Ok(reply),
+                Err(refusal) => Some(refusal.to_string()),
+            }
+        }
+        RunPlan::Refuse(reason) => Some(reason.to_owned()),
+    };
+    if let Some(reason) = refusal {
+        if schedule.memory.outcomes.get(due.at_ms).is_none() {
+            memory::note_outcome(context.state, name, due, Outcome::Unknown);
+        }
+        let skipped = summarize([due.at_ms].into_iter());
+        context
+            .state
+            .schedules
+            .record_skipped(name, skipped, &reason);
+        return Ok(Reply::Done);
+    }
     match filled {
         Ok(filled) => submit(context, schedule, &key, due, filled, false).or_else(|refusal| {
             Ok(refuse(
@@ -100,12 +122,34 @@ pub(super) fn run_by_hand(
             created: false,
         });
     }
+    let mut listed = schedule
+        .runs
+        .iter()
+        .filter_map(|run| context.state.job(run.job?));
+    if let Some(continued) = listed.find(|job| job.retry_key.as_deref() == Some(key)) {
+        return Ok(Reply::Job {
+            job: continued.id,
+            created: false,
+        });
+    }
     check_not_revoked(context.state, schedule)?;
     if let Some(active) = schedule.active {
         return Err(conflict(schedule, overlap_problem(active.job)));
     }
     act_as_owner(context, schedule);
-    submit(context, schedule, key, due, filled, true)
+    match plan_run(context.state, schedule, due.at_ms, Starter::User) {
+        RunPlan::NewJob => submit(context, schedule, key, due, filled, true),
+        RunPlan::Continue(job) => continue_job(context, key, job),
+        RunPlan::Refuse(reason) => Err(conflict(schedule, reason.to_owned())),
+    }
+}
+
+fn continue_job(context: &mut Context<'_>, key: &str, job: JobId) -> Result<Reply, Rejection> {
+    retry_job::apply(context, key, job)?;
+    Ok(Reply::Job {
+        job,
+        created: false,
+    })
 }
 
 fn overlap_problem(job: JobId) -> String {
@@ -113,7 +157,7 @@ fn overlap_problem(job: JobId) -> String {
 }
 
 /// Gives the rest of this command the rights and limits of the schedule's owner.
-fn act_as_owner(context: &mut Context<'_>, schedule: &Schedule) {
+pub(super) fn act_as_owner(context: &mut Context<'_>, schedule: &Schedule) {
     context.caller = schedule
         .identity
         .clone()
@@ -192,16 +236,7 @@ fn refuse(
         return refuse_without_job(context.state, schedule, due, detail);
     }
 
-    // The owner's quota may be the reason, so the job keeps little more than it needs to notify.
-    let mut spec = spec.clone();
-    spec.inputs.truncate(1);
-    spec.side_files.clear();
-    for step in &mut spec.steps {
-        step.parameters
-            .retain(|name, _| task_settings::NAMES.contains(&name.as_str()));
-    }
-    let key = free_key(context.state, schedule);
-    let Ok(job) = submit_job::create_to_fail(context, &key, &spec) else {
+    let Ok(job) = create_stand_in(context, schedule, spec) else {
         return refuse_without_job(context.state, schedule, due, detail);
     };
 
@@ -213,14 +248,37 @@ fn refuse(
         .update(&schedule.spec.name, |schedule| {
             schedule.refused_age_ms = Some(age_ms);
         });
+    fail_stand_in(context, job, detail);
+    Reply::Job { job, created: true }
+}
+
+/// Creates a job that only notifies. The owner's quota may be used up, so it keeps little else.
+pub(super) fn create_stand_in(
+    context: &mut Context<'_>,
+    schedule: &Schedule,
+    spec: &JobSpec,
+) -> Result<JobId, Rejection> {
+    let mut spec = spec.clone();
+    spec.inputs.truncate(1);
+    spec.side_files.clear();
+    for step in &mut spec.steps {
+        step.parameters
+            .retain(|name, _| task_settings::NAMES.contains(&name.as_str()));
+    }
+    let key = free_key(context.state, schedule);
+    submit_job::create_to_fail(context, &key, &spec)
+}
+
+/// Fails such a job, so that it cannot be retried.
+pub(super) fn fail_stand_in(context: &mut Context<'_>, job: JobId, detail: String) {
     fail_job(context, job, FailureCause::Refused { detail });
     if let Some(Life::Ended(ended)) = context.state.job_mut(job).map(|job| &mut job.life) {
         ended.resume = None;
     }
-    Reply::Job { job, created: true }
 }
 
 fn refuse_without_job(state: &mut State, schedule: &Schedule, due: Due, reason: String) -> Reply {
+    memory::note_outcome(state, &schedule.spec.name, due, Outcome::Failed);
     let run = new_run(due, None, RunState::Refused, reason);
     state.schedules.record(&schedule.spec.name, run);
     Reply::Done
@@ -279,15 +337,18 @@ fn activate(state: &mut State, job: JobId, is_manual: bool) {
     state.schedules.record(&origin.schedule, run);
 }
 
-/// Refuses the retry of a run while its schedule has another one.
+/// Refuses the retry of a run while its schedule has another one, or if it would append twice.
 pub(in crate::apply) fn check_retry(state: &State, job: &Job) -> Result<(), Rejection> {
-    match find_schedule(state, job.id).and_then(|(schedule, _)| schedule.active) {
-        Some(active) => Err(Rejection::NotRetryable {
+    let problem = find_schedule(state, job.id).and_then(|(schedule, origin)| {
+        let overlap = schedule.active.map(|active| overlap_problem(active.job));
+        overlap.or_else(|| retry_problem(schedule, job, origin.due.at_ms))
+    });
+    problem.map_or(Ok(()), |problem| {
+        Err(Rejection::NotRetryable {
             job: job.id,
-            problem: overlap_problem(active.job),
-        }),
-        None => Ok(()),
-    }
+            problem,
+        })
+    })
 }
 
 /// Lets a retried job count as its run again.
@@ -319,6 +380,7 @@ pub(in crate::apply) fn note_end(state: &mut State, job: JobId, end: &JobEnd) {
         JobEnd::Failed(failure) => (RunState::Failed, failure.cause.to_string()),
     };
     shorten(&mut reason, REASON_BYTES_MAX);
+    memory::note_job(state, &origin.schedule, origin.due, job);
     let schedules = &mut state.schedules;
     schedules.update(&origin.schedule, |schedule| {
         schedule.active.take_if(|active| active.job == job)

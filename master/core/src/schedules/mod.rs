@@ -3,13 +3,25 @@
 //! A run's window is the time from `{previous}` to `{due}`. Each window of a cron line starts where
 //! the one before has ended, whatever was skipped in between. Runs by hand move no window.
 
-use vivat_shared::job::JobSpec;
-use vivat_shared::schedule::{Missed, SkippedTimes};
-use vivat_shared::table_output::TableOutput;
+mod placeholders;
+mod repeats;
+mod waits;
 
+use vivat_shared::schedule::{Missed, SkippedTimes};
+
+pub(crate) use self::placeholders::named_ends;
+pub use self::placeholders::{Piece, Syntax, WindowEnd, pieces};
+pub use self::repeats::run_remarks;
+pub(crate) use self::repeats::{
+    RunPlan, Starter, appends, keeps_job, outcome_of, plan_run, retry_problem,
+};
+pub use self::waits::Waits;
 use crate::command::{Advance, Due, FilledJob, Rejection, ScheduleCommand};
 use crate::limits::{SKIPPED_COUNTED_MAX, SKIPPED_LISTED_MAX};
 use crate::state::{Schedule, Schedules};
+
+/// Ends the reason of a pause that a person has asked for. Release 0.6.0 has stored only that text.
+pub const PAUSED_BY_HAND: &str = " has paused it";
 
 /// The due times of a schedule, in milliseconds since 1970.
 pub trait Calendar {
@@ -146,15 +158,15 @@ pub fn advance_for_put<C: Calendar>(
     advance
 }
 
-/// Returns the window of a recent run of a schedule, or of one that it follows.
+/// Returns the window of an earlier run of a schedule, or of one that it follows.
 #[must_use]
 pub fn recent_window(schedules: &Schedules, schedule: &Schedule, at_ms: u64) -> Option<Due> {
-    schedules
-        .chain(&schedule.spec)
-        .filter_map(|spec| schedules.get(&spec.name))
-        .flat_map(|schedule| &schedule.windows)
-        .find(|due| due.at_ms == at_ms)
-        .copied()
+    let chain = schedules.chain(&schedule.spec);
+    let mut chain = chain.filter_map(|spec| schedules.get(&spec.name));
+    chain.find_map(|schedule| {
+        let recent = schedule.windows.iter().find(|due| due.at_ms == at_ms);
+        recent.copied().or(schedule.memory.outcomes.window(at_ms))
+    })
 }
 
 /// Checks a run by hand that names no due time. Its window is part of the next scheduled one.
@@ -163,9 +175,10 @@ pub fn recent_window(schedules: &Schedules, schedule: &Schedule, at_ms: u64) -> 
 ///
 /// If its job or that of a follower would therefore append rows twice.
 pub fn check_run_now(schedules: &Schedules, schedule: &Schedule) -> Result<(), Rejection> {
-    let mut started = vec![&schedule.spec];
-    while let Some(spec) = started.pop() {
-        if appends_window(&spec.job) {
+    let mut started = vec![schedule];
+    while let Some(own) = started.pop() {
+        let spec = &own.spec;
+        if appends_window(own) {
             return Err(Rejection::ScheduleConflict {
                 name: schedule.spec.name.clone(),
                 problem: format!(
@@ -176,21 +189,16 @@ pub fn check_run_now(schedules: &Schedules, schedule: &Schedule) -> Result<(), R
             });
         }
         for name in schedules.followers(&spec.name) {
-            started.extend(schedules.get(&name).map(|follower| &follower.spec));
+            started.extend(schedules.get(&name).map(AsRef::as_ref));
         }
     }
     Ok(())
 }
 
-fn appends_window(job: &JobSpec) -> bool {
-    let appends = job
-        .steps
-        .iter()
-        .filter_map(|step| TableOutput::from_parameters(&step.parameters))
-        .any(|table| table.appends && table.only_new.is_none() && table.merge.is_none());
-    let parameters = job.steps.iter().flat_map(|step| step.parameters.values());
-    let mut texts = job.inputs.iter().map(|input| &input.path).chain(parameters);
-    appends && texts.any(|text| text.contains("{previous}") || text.contains("{previous:"))
+/// Returns true if a schedule appends the rows of each window, so that windows must not overlap.
+pub(crate) fn appends_window(schedule: &Schedule) -> bool {
+    let job = &schedule.spec.job;
+    appends(job) && named_ends(job, schedule.syntax()).contains(&WindowEnd::Previous)
 }
 
 /// Returns the times of a cron line from the schedule's next one on, up to but without `end_ms`.

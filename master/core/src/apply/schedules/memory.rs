@@ -1,0 +1,106 @@
+//! Keeps what a schedule remembers of its runs: their outcomes, and the stores that answered them.
+
+use std::sync::Arc;
+
+use vivat_shared::details::StoreAnswered;
+use vivat_shared::ids::JobId;
+use vivat_shared::schedule::{Run, RunState};
+
+use crate::command::Due;
+use crate::level::Level;
+use crate::limits::{KNOWN_STORES_MAX, RUNS_KEPT_MAX};
+use crate::schedules::{appends, outcome_of};
+use crate::state::{Outcome, Schedule, State};
+
+/// Records the outcome of a run that has no job.
+pub(super) fn note_outcome(state: &mut State, name: &str, due: Due, outcome: Outcome) {
+    if state.level >= Level::V0_7 {
+        let schedules = &mut state.schedules;
+        schedules.update(name, |schedule| schedule.memory.outcomes.add(due, outcome));
+    }
+}
+
+/// Records what the job of a run has done, when it has ended.
+pub(super) fn note_job(state: &mut State, name: &str, due: Due, job: JobId) {
+    let Some(job) = state.job(job).filter(|_| state.level >= Level::V0_7) else {
+        return;
+    };
+    let Some(outcome) = outcome_of(job) else {
+        return;
+    };
+    let answered = job.reported.lasting.all::<StoreAnswered>();
+    let answered = Vec::from_iter(answered.take(KNOWN_STORES_MAX));
+    state.schedules.update(name, |schedule| {
+        let memory = &mut schedule.memory;
+        memory.outcomes.add(due, outcome);
+        memory.blocked_by = None;
+        for StoreAnswered { store } in answered {
+            memory.stores.retain(|known| *known != store);
+            memory.stores.insert(0, store);
+        }
+        memory.stores.truncate(KNOWN_STORES_MAX);
+    });
+}
+
+/// Fills the memory of the schedules of release 0.6.0 from the runs that they list.
+pub(in crate::apply) fn note_upgrade(state: &mut State) {
+    let all: Vec<Arc<Schedule>> = state.schedules.iter().cloned().collect();
+    for schedule in all {
+        let name = &schedule.spec.name;
+        for run in &schedule.runs {
+            if let Some(job) = run.job
+                && let Some(origin) = state.schedules.origins.get(&job)
+            {
+                note_job(state, name, origin.due, job);
+            } else if let Some(due) = schedule.windows.iter().find(|due| due.at_ms == run.due_ms)
+                && let Some(outcome) = outcome_without_job(&schedule, run)
+            {
+                note_outcome(state, name, *due, outcome);
+            }
+        }
+        if schedule.runs.len() >= RUNS_KEPT_MAX {
+            let oldest_ms = schedule.runs[0].due_ms;
+            state.schedules.update(name, |schedule| {
+                schedule.memory.outcomes.forgotten_until_ms = oldest_ms;
+            });
+        }
+    }
+}
+
+fn outcome_without_job(schedule: &Schedule, run: &Run) -> Option<Outcome> {
+    match run.state {
+        RunState::Queued | RunState::Running | RunState::Skipped => None,
+        RunState::Succeeded => Some(Outcome::Succeeded),
+        RunState::Failed | RunState::Cancelled if appends(&schedule.spec.job) => {
+            Some(Outcome::Unknown)
+        }
+        RunState::Failed | RunState::Cancelled | RunState::Refused => Some(Outcome::Failed),
+    }
+}
+
+/// Notes that any time may have run since the backup was made.
+pub(super) fn note_restore(state: &mut State) {
+    let all: Vec<Arc<Schedule>> = state.schedules.iter().cloned().collect();
+    let (now_ms, has_memory) = (state.now_ms, state.level >= Level::V0_7);
+    for schedule in all {
+        let active = schedule.active.and_then(|active| {
+            let origin = state.schedules.origins.get(&active.job)?;
+            Some((origin.due, Outcome::Unsettled(active.job)))
+        });
+        state.schedules.update(&schedule.spec.name, |own| {
+            // The next window must not reach back to the backup: runs may have covered that time.
+            own.window_start_ms = None;
+            if !has_memory {
+                return;
+            }
+            let outcomes = &mut own.memory.outcomes;
+            outcomes.forgotten_until_ms = outcomes.forgotten_until_ms.max(now_ms);
+            if appends(&schedule.spec.job) {
+                outcomes.doubt_failures();
+            }
+            if let Some((due, outcome)) = active {
+                outcomes.add(due, outcome);
+            }
+        });
+    }
+}

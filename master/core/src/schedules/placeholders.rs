@@ -1,0 +1,114 @@
+//! Finds the placeholders `{due}` and `{previous}` in the texts of a job.
+
+use serde::{Deserialize, Serialize};
+use vivat_shared::ids::JobId;
+use vivat_shared::job::JobSpec;
+
+use crate::level::Level;
+
+/// How the cron line and the placeholders of a schedule are read. A schedule keeps the syntax with
+/// which it was put.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum Syntax {
+    /// As release 0.6.0 reads them.
+    #[default]
+    V0_6,
+    /// Steps mean what they mean in Kubernetes. `${due}` stays for the shell, `{{due}}` is `{due}`
+    /// itself, and a `+` is encoded in the query of a URL.
+    V0_7,
+}
+
+impl Syntax {
+    /// Returns the syntax of a schedule that is put at this level.
+    #[must_use]
+    pub fn at(level: Level) -> Self {
+        if level < Level::V0_7 {
+            Self::V0_6
+        } else {
+            Self::V0_7
+        }
+    }
+}
+
+/// Which end of a run's window a placeholder names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WindowEnd {
+    Previous,
+    Due,
+}
+
+/// A part of a text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Piece<'t> {
+    /// It stays as it is.
+    Text(&'t str),
+    /// A placeholder in double braces. It loses the outer ones.
+    Escaped(&'t str),
+    Placeholder {
+        typed: &'t str,
+        end: WindowEnd,
+        /// A format of `strftime`.
+        format: Option<&'t str>,
+    },
+}
+
+/// Divides a text at its placeholders. All other braces are text.
+#[must_use]
+pub fn pieces(text: &str, syntax: Syntax) -> Vec<Piece<'_>> {
+    let (mut pieces, mut done) = (Vec::new(), 0);
+    for (start, _) in text.match_indices('{') {
+        let Some((placeholder, length)) = parse(&text[start..]) else {
+            continue;
+        };
+        let (before, end) = (&text[done..start], start + length);
+        let is_doubled = before.ends_with('{') && text[end..].starts_with('}');
+        let (start, end, piece) = match syntax {
+            Syntax::V0_7 if before.ends_with('$') => continue,
+            Syntax::V0_7 if is_doubled => {
+                (start - 1, end + 1, Piece::Escaped(&text[start - 1..=end]))
+            }
+            Syntax::V0_6 | Syntax::V0_7 => (start, end, placeholder),
+        };
+        pieces.extend([Piece::Text(&text[done..start]), piece]);
+        done = end;
+    }
+    pieces.push(Piece::Text(&text[done..]));
+    pieces
+}
+
+/// Returns the placeholder at the start of a text, and its length.
+fn parse(text: &str) -> Option<(Piece<'_>, usize)> {
+    let length = text[1..].find(['{', '}'])? + 2;
+    let typed = &text[..length];
+    let inside = typed[1..].strip_suffix('}')?;
+    let (name, format) = match inside.split_once(':') {
+        // `{due: day}` is a struct in SQL, and an object in jq.
+        Some((_, format)) if !format.contains('%') || format.starts_with(char::is_whitespace) => {
+            return None;
+        }
+        Some((name, format)) => (name, Some(format)),
+        None => (inside, None),
+    };
+    let end = match name {
+        "due" => WindowEnd::Due,
+        "previous" => WindowEnd::Previous,
+        _ => return None,
+    };
+    Some((Piece::Placeholder { typed, end, format }, length))
+}
+
+/// Returns the ends of its window that a job names, once for each placeholder.
+pub(crate) fn named_ends(job: &JobSpec, syntax: Syntax) -> Vec<WindowEnd> {
+    let output = job.output.display(JobId(0));
+    let paths = job.inputs_and_side_files().map(|input| &input.path);
+    let parameters = job.steps.iter().flat_map(|step| step.parameters.values());
+    paths
+        .chain(parameters)
+        .chain([&output])
+        .flat_map(|text| pieces(text, syntax))
+        .filter_map(|piece| match piece {
+            Piece::Placeholder { end, .. } => Some(end),
+            Piece::Text(_) | Piece::Escaped(_) => None,
+        })
+        .collect()
+}

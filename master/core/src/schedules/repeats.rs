@@ -1,0 +1,161 @@
+//! Decides how a time runs that has failed before, so that no rows are appended twice (S28).
+//!
+//! Only a job that appends needs this care. Any other replaces its result, or refuses to.
+
+use vivat_shared::details::Inputs;
+use vivat_shared::ids::{JobId, TaskKind};
+use vivat_shared::job::JobSpec;
+use vivat_shared::table_output::TableOutput;
+
+use crate::state::{Job, JobEnd, Life, Outcome, Schedule, State};
+
+const CANNOT_TELL: &str = "the masters cannot tell whether a run has added the rows of this time: \
+    look at the table; `--dismiss` then takes the time off the list";
+const HAS_SUCCEEDED: &str =
+    "it has already succeeded for this time, and running it would add its rows again";
+const HAS_LEFT_OUT: &str = "its run has added the rows of all inputs that it has not left out, and \
+    running it would add them again: load the others by hand, then use `--dismiss`";
+
+/// What starts a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Starter {
+    User,
+    /// Its cron line, or the schedule that it follows.
+    Trigger,
+}
+
+/// How a time runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RunPlan {
+    NewJob,
+    /// This job may have committed. Its retry finds that commit, or makes it.
+    Continue(JobId),
+    Refuse(&'static str),
+}
+
+/// Returns true if running a job twice gives its rows twice.
+pub(crate) fn appends(job: &JobSpec) -> bool {
+    job.steps
+        .iter()
+        .filter_map(|step| TableOutput::from_parameters(&step.parameters))
+        .any(|table| table.appends && table.only_new.is_none() && table.merge.is_none())
+}
+
+/// Returns how a schedule may run a time.
+pub(crate) fn plan_run(
+    state: &State,
+    schedule: &Schedule,
+    at_ms: u64,
+    starter: Starter,
+) -> RunPlan {
+    let outcomes = &schedule.memory.outcomes;
+    let outcome = outcomes.get(at_ms);
+    if let Some(Outcome::Unsettled(id)) = outcome
+        && let Some(job) = state.job(id)
+    {
+        return if appends(&job.spec) {
+            RunPlan::Continue(id)
+        } else {
+            RunPlan::NewJob
+        };
+    }
+    if !appends(&schedule.spec.job) {
+        return RunPlan::NewJob;
+    }
+
+    let follows_repeat = starter == Starter::Trigger && follows_failure(state, schedule, at_ms);
+    match outcome {
+        Some(Outcome::Unsettled(_) | Outcome::Unknown) => RunPlan::Refuse(CANNOT_TELL),
+        None if follows_repeat && at_ms <= outcomes.forgotten_until_ms => {
+            RunPlan::Refuse(CANNOT_TELL)
+        }
+        Some(Outcome::Mended) => RunPlan::Refuse(HAS_SUCCEEDED),
+        Some(Outcome::Succeeded) if follows_repeat => RunPlan::Refuse(HAS_SUCCEEDED),
+        Some(Outcome::Partial) => RunPlan::Refuse(HAS_LEFT_OUT),
+        Some(Outcome::Succeeded | Outcome::Failed | Outcome::Dismissed) | None => RunPlan::NewJob,
+    }
+}
+
+/// Returns true if a time has once failed in a schedule that this one follows, however far up.
+fn follows_failure(state: &State, schedule: &Schedule, at_ms: u64) -> bool {
+    let schedules = &state.schedules;
+    let followed = schedules.chain(&schedule.spec).skip(1);
+    followed
+        .filter_map(|spec| schedules.get(&spec.name)?.memory.outcomes.get(at_ms))
+        .any(|outcome| outcome != Outcome::Succeeded)
+}
+
+/// Returns why a run's job must not be retried: another job may have added its rows.
+pub(crate) fn retry_problem(schedule: &Schedule, job: &Job, at_ms: u64) -> Option<String> {
+    let problem = match schedule.memory.outcomes.get(at_ms)? {
+        _ if !appends(&job.spec) => return None,
+        Outcome::Failed | Outcome::Dismissed => return None,
+        Outcome::Unsettled(own) if own == job.id => return None,
+        Outcome::Unsettled(other) => format!("{other} may have added the same rows: retry that"),
+        Outcome::Unknown => CANNOT_TELL.to_owned(),
+        Outcome::Succeeded | Outcome::Mended => HAS_SUCCEEDED.to_owned(),
+        Outcome::Partial => HAS_LEFT_OUT.to_owned(),
+    };
+    Some(format!("schedule `{}`: {problem}", schedule.spec.name))
+}
+
+/// Returns the outcome of a job that has ended.
+pub(crate) fn outcome_of(job: &Job) -> Option<Outcome> {
+    let Life::Ended(ended) = &job.life else {
+        return None;
+    };
+    // The last attempt to commit may have been unable to see what a lost one has done.
+    let follows_lost_commit = matches!(&ended.end, JobEnd::Failed(failure)
+        if failure.attempt.is_some_and(|attempt| attempt.task.kind == TaskKind::Commit))
+        && job.counts.lost > 0;
+    Some(match ended.end {
+        JobEnd::Succeeded if job.details().sums::<Inputs>().failed > 0 => Outcome::Partial,
+        JobEnd::Succeeded => Outcome::Succeeded,
+        JobEnd::Failed(_) | JobEnd::Cancelled => {
+            let may_have_committed = ended.unsettled_commit.is_some() || follows_lost_commit;
+            if may_have_committed && appends(&job.spec) {
+                Outcome::Unsettled(job.id)
+            } else {
+                Outcome::Failed
+            }
+        }
+    })
+}
+
+/// Returns what a user should know about a run by hand: that it continues a job, and which
+/// followers will not run after it.
+#[must_use]
+pub fn run_remarks(state: &State, schedule: &Schedule, at_ms: u64) -> Vec<String> {
+    let mut remarks = Vec::new();
+    if let RunPlan::Continue(job) = plan_run(state, schedule, at_ms, Starter::User) {
+        remarks.push(format!(
+            "{job} may have committed, so this continues it with the line that it had"
+        ));
+    }
+    let schedules = &state.schedules;
+    let mut names = schedules.followers(&schedule.spec.name);
+    while let Some(name) = names.pop() {
+        let Some(follower) = schedules.get(&name) else {
+            continue;
+        };
+        match plan_run(state, follower, at_ms, Starter::Trigger) {
+            RunPlan::Refuse(reason) => remarks.push(format!("`{name}` will not run: {reason}")),
+            RunPlan::NewJob | RunPlan::Continue(_) => names.extend(schedules.followers(&name)),
+        }
+    }
+    remarks
+}
+
+/// Returns true if a schedule's message names an ended job, or a repeat would continue it.
+pub(crate) fn keeps_job(state: &State, job: JobId) -> bool {
+    let schedules = &state.schedules;
+    let origin = schedules.origins.get(&job);
+    origin.is_some_and(|origin| {
+        schedules.get(&origin.schedule).is_some_and(|schedule| {
+            schedule
+                .last_failure()
+                .is_some_and(|run| run.job == Some(job))
+                || schedule.memory.outcomes.get(origin.due.at_ms) == Some(Outcome::Unsettled(job))
+        })
+    })
+}

@@ -1,0 +1,304 @@
+//! What has become of the due times of one schedule, in bounded memory.
+//!
+//! Times in a row share a range if they have the same outcome and windows of the same length. So a
+//! range knows the window of each of its times without the cron line, and a schedule that always
+//! succeeds has one range.
+
+use serde::{Deserialize, Serialize};
+use vivat_shared::ids::JobId;
+
+use crate::command::Due;
+use crate::limits::{OUTCOME_RANGES_MAX, UNSETTLED_RUNS_MAX};
+
+/// What all runs of one due time have done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Outcome {
+    /// All have succeeded.
+    Succeeded,
+    /// One has succeeded, and another has not.
+    Mended,
+    /// Somebody has taken the time off the list of gaps.
+    Dismissed,
+    /// None has written anything.
+    Failed,
+    /// One has written its output, but has left out inputs.
+    Partial,
+    /// This job may have committed. Its retry would find that out.
+    Unsettled(JobId),
+    /// A job that the masters do not know may have committed.
+    Unknown,
+}
+
+impl Outcome {
+    /// Returns true if the time still lacks a success.
+    pub(crate) fn is_open(self) -> bool {
+        match self {
+            Self::Succeeded | Self::Mended | Self::Dismissed => false,
+            Self::Failed | Self::Partial | Self::Unsettled(_) | Self::Unknown => true,
+        }
+    }
+
+    /// Returns the outcome of a time after a further run, whose own outcome is `next`.
+    fn then(self, next: Self) -> Self {
+        match (self, next) {
+            (Self::Succeeded, Self::Succeeded) => Self::Succeeded,
+            (Self::Succeeded | Self::Mended, _) | (_, Self::Succeeded) => Self::Mended,
+            (Self::Partial | Self::Unsettled(_) | Self::Unknown, Self::Failed) => self,
+            (_, next) => next,
+        }
+    }
+}
+
+/// Due times with one outcome.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TimeRange {
+    pub(crate) first: Due,
+    pub(crate) last_ms: u64,
+    pub(crate) outcome: Outcome,
+    /// Set if gaps were joined for lack of room: the number of their times. Nobody knows which
+    /// times of the range those are.
+    joined: Option<u64>,
+}
+
+impl TimeRange {
+    fn period_ms(&self) -> u64 {
+        self.first.at_ms.saturating_sub(self.first.previous_ms)
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        let later = (self.last_ms - self.first.at_ms).checked_div(self.period_ms());
+        self.joined.unwrap_or(later.unwrap_or(0) + 1)
+    }
+
+    fn spans(&self, at_ms: u64) -> bool {
+        (self.first.at_ms..=self.last_ms).contains(&at_ms)
+    }
+
+    /// Returns the window of one of its times.
+    fn window(&self, at_ms: u64) -> Option<Due> {
+        let is_own = self.joined.is_none()
+            && self.spans(at_ms)
+            && (at_ms - self.first.at_ms).is_multiple_of(self.period_ms());
+        is_own.then(|| Due {
+            at_ms,
+            previous_ms: at_ms - self.period_ms(),
+        })
+    }
+
+    fn is_continued_by(&self, next: &Self) -> bool {
+        (self.outcome, self.period_ms()) == (next.outcome, next.period_ms())
+            && self.joined.or(next.joined).is_none()
+            && self.last_ms == next.first.previous_ms
+            && self.last_ms < next.first.at_ms
+    }
+}
+
+/// The outcomes of a schedule's due times.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(crate) struct Outcomes {
+    /// By their first times.
+    ranges: Vec<TimeRange>,
+    /// A time up to this one may have succeeded, although no range has it.
+    pub(crate) forgotten_until_ms: u64,
+}
+
+impl Outcomes {
+    /// Returns `None` for a time that has not run, or is forgotten.
+    pub(crate) fn get(&self, at_ms: u64) -> Option<Outcome> {
+        let own = self
+            .ranges
+            .iter()
+            .find(|range| range.window(at_ms).is_some());
+        let mut joined = self.ranges.iter().filter(|range| range.joined.is_some());
+        let found = own.or_else(|| joined.find(|range| range.spans(at_ms)));
+        Some(found?.outcome)
+    }
+
+    pub(crate) fn window(&self, at_ms: u64) -> Option<Due> {
+        self.ranges.iter().find_map(|range| range.window(at_ms))
+    }
+
+    /// Returns the ranges that lack a success, the oldest first.
+    pub(crate) fn open(&self) -> impl Iterator<Item = &TimeRange> {
+        self.ranges.iter().filter(|range| range.outcome.is_open())
+    }
+
+    /// Adds the outcome of one more run.
+    pub(crate) fn add(&mut self, due: Due, outcome: Outcome) {
+        if outcome == Outcome::Succeeded {
+            // A run for now has a part of the next window, so it leaves no gap of its own.
+            self.ranges.retain(|range| {
+                let is_covered =
+                    due.previous_ms <= range.first.previous_ms && range.last_ms < due.at_ms;
+                !(is_covered && range.outcome == Outcome::Failed && range.count() == 1)
+            });
+        }
+        let former = self.get(due.at_ms);
+        self.set(due, former.map_or(outcome, |former| former.then(outcome)));
+    }
+
+    /// Dismisses one time, or else all that are open. Returns their number. Joined gaps go as one.
+    pub(crate) fn dismiss(&mut self, at_ms: Option<u64>) -> u64 {
+        if let Some(due) = at_ms.and_then(|at_ms| self.window(at_ms)) {
+            self.set(due, Outcome::Dismissed);
+            return 1;
+        }
+        let mut count = 0;
+        for range in &mut self.ranges {
+            let is_meant = at_ms.is_none_or(|at_ms| range.joined.is_some() && range.spans(at_ms));
+            if is_meant && range.outcome.is_open() {
+                range.outcome = Outcome::Dismissed;
+                count += range.count();
+            }
+        }
+        self.bound();
+        count
+    }
+
+    /// Notes that the failed times may have run since. Their jobs are unknown to a backup.
+    pub(crate) fn doubt_failures(&mut self) {
+        for range in &mut self.ranges {
+            if range.outcome == Outcome::Failed {
+                range.outcome = Outcome::Unknown;
+            }
+        }
+    }
+
+    fn set(&mut self, due: Due, outcome: Outcome) {
+        self.take_out(due.at_ms);
+        let mut new = TimeRange {
+            first: due,
+            last_ms: due.at_ms,
+            outcome,
+            joined: None,
+        };
+        self.ranges.retain(|range| {
+            if range.is_continued_by(&new) {
+                new.first = range.first;
+            } else if new.is_continued_by(range) {
+                new.last_ms = range.last_ms;
+            } else {
+                return true;
+            }
+            false
+        });
+        self.ranges.push(new);
+        self.ranges.sort_by_key(|range| range.first.at_ms);
+        self.bound();
+    }
+
+    /// Splits the range that has a time, and leaves the time out.
+    fn take_out(&mut self, at_ms: u64) {
+        let has_time = |range: &TimeRange| range.window(at_ms).is_some();
+        let Some(position) = self.ranges.iter().position(has_time) else {
+            return;
+        };
+        let range = self.ranges.remove(position);
+        if range.first.at_ms < at_ms {
+            let last_ms = at_ms - range.period_ms();
+            self.ranges.push(TimeRange { last_ms, ..range });
+        }
+        if at_ms < range.last_ms {
+            let first = Due {
+                at_ms: at_ms + range.period_ms(),
+                previous_ms: at_ms,
+            };
+            self.ranges.push(TimeRange { first, ..range });
+        }
+    }
+
+    /// Gives up detail of the oldest times, but never forgets that a time is open.
+    fn bound(&mut self) {
+        let unsettled = self.ranges.iter_mut().rev();
+        for range in unsettled
+            .filter(|range| matches!(range.outcome, Outcome::Unsettled(_)))
+            .skip(UNSETTLED_RUNS_MAX)
+        {
+            range.outcome = Outcome::Unknown;
+        }
+
+        while let [oldest, ref newer @ ..] = self.positions(false)[..]
+            && newer.len() >= OUTCOME_RANGES_MAX
+        {
+            let last_ms = self.ranges.remove(oldest).last_ms;
+            self.forgotten_until_ms = self.forgotten_until_ms.max(last_ms);
+        }
+        while let [oldest, second, ref newer @ ..] = self.positions(true)[..]
+            && newer.len() + 1 >= OUTCOME_RANGES_MAX
+        {
+            let second = self.ranges.remove(second);
+            let oldest = &mut self.ranges[oldest];
+            oldest.joined = Some(oldest.count() + second.count());
+            oldest.last_ms = oldest.last_ms.max(second.last_ms);
+            oldest.outcome = Outcome::Unknown;
+        }
+    }
+
+    fn positions(&self, are_open: bool) -> Vec<usize> {
+        (0..self.ranges.len())
+            .filter(|position| self.ranges[*position].outcome.is_open() == are_open)
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    fn due(number: u64) -> Due {
+        Due {
+            at_ms: number * 10,
+            previous_ms: number * 10 - 10,
+        }
+    }
+
+    #[test]
+    fn ranges_answer_like_a_map_of_all_times() {
+        let ends = [Outcome::Failed, Outcome::Succeeded, Outcome::Partial];
+        for seed in 0..200_u64 {
+            let (mut outcomes, mut model) = (Outcomes::default(), BTreeMap::new());
+            for step in 0..60_u64 {
+                let dice = xxhash_rust::xxh3::xxh3_64_with_seed(&step.to_le_bytes(), seed);
+                let (number, end) = (dice % 20 + 1, ends[(dice >> 32) as usize % 3]);
+                outcomes.add(due(number), end);
+                let former = model.entry(number);
+                former
+                    .and_modify(|known: &mut Outcome| *known = known.then(end))
+                    .or_insert(end);
+            }
+            for number in 1..=21 {
+                let known = model.get(&number).copied();
+                assert_eq!(outcomes.get(number * 10), known, "seed {seed}");
+                assert_eq!(outcomes.window(number * 10), known.map(|_| due(number)));
+                assert_eq!(outcomes.get(number * 10 + 1), None);
+            }
+        }
+    }
+
+    #[test]
+    fn times_in_a_row_share_one_range() {
+        let mut outcomes = Outcomes::default();
+        for number in (1..=1_000).rev().step_by(2).take(50).chain(901..=1_000) {
+            outcomes.add(due(number), Outcome::Failed);
+        }
+        assert_eq!(Vec::from_iter(outcomes.open().map(TimeRange::count)), [100]);
+    }
+
+    #[test]
+    fn no_gap_is_forgotten_for_lack_of_room() {
+        let mut outcomes = Outcomes::default();
+        for number in 1..=1_000 {
+            let end = [Outcome::Succeeded, Outcome::Failed][number as usize % 2];
+            outcomes.add(due(number), end);
+        }
+        assert_eq!(outcomes.ranges.len(), 2 * OUTCOME_RANGES_MAX);
+        assert_eq!(outcomes.open().map(TimeRange::count).sum::<u64>(), 500);
+        assert_eq!(outcomes.get(20), Some(Outcome::Unknown));
+        assert_eq!(outcomes.get(9_990), Some(Outcome::Failed));
+        assert_eq!(outcomes.dismiss(Some(20)), 401);
+        assert_eq!(outcomes.dismiss(None), 99);
+        assert_eq!(outcomes.open().count(), 0);
+    }
+}

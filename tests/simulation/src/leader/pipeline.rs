@@ -1,0 +1,214 @@
+//! Two schedules that append to tables, and an operator who follows Vivat's advice (S28).
+//!
+//! The operator remembers all advice, and follows any of it at any time: also twice, and after it
+//! has become outdated. The tables know which windows they really have.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use vivat_core::State;
+use vivat_core::command::{Command, Due, ScheduleCommand};
+use vivat_core::schedules::{Calendar, ClusterTime, recent_window};
+use vivat_core::view;
+use vivat_shared::ids::JobId;
+use vivat_shared::job::JobSpec;
+use vivat_shared::query::{APPEND, DELTA, PARTS_FORMAT};
+use vivat_shared::schedule::{RunState, ScheduleReport};
+
+use super::Purpose;
+use super::admin::{PERIOD_MS, Periodic, WINDOW, filled, put};
+use crate::event::MasterAt;
+use crate::evidence::Fact;
+use crate::jobs::{self, APPENDS, USES_STORE};
+use crate::master::true_time_ms;
+use crate::oracle::Violation;
+use crate::recipe::Feature;
+use crate::world::World;
+
+/// The first is due every few seconds, and the second follows it.
+const NAMES: [&str; 2] = ["load", "book"];
+/// The numbers of their jobs begin here.
+const FIRST_NUMBER: usize = 200;
+const TIMEOUT_MS: u64 = 4_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Advice {
+    /// `vivat schedule run NAME --due TIME`
+    Repeat(&'static str, u64),
+    /// `vivat job retry JOB`
+    Retry(JobId),
+}
+
+/// What the operator has read, and what the tables have.
+#[derive(Debug, Default)]
+pub struct Pipeline {
+    advice: BTreeSet<Advice>,
+    /// Each appended window, with the name of its job.
+    windows: Vec<(String, Range<u64>)>,
+    first_due_ms: Option<u64>,
+}
+
+fn report(state: &State, name: &str) -> Option<ScheduleReport> {
+    let now = ClusterTime {
+        earliest_ms: 0,
+        latest_ms: 0,
+    };
+    Some(view::schedule(state, state.schedules().get(name)?, now))
+}
+
+/// Returns true for the follower. It is not paused in the end, so that its queue empties.
+pub(super) fn is_follower(name: &str) -> bool {
+    name == NAMES[1]
+}
+
+fn job(position: usize, appends: bool) -> JobSpec {
+    let mut job = jobs::scheduled(FIRST_NUMBER + position);
+    NAMES[position].clone_into(&mut job.name);
+    job.overwrite = false;
+    job.timeout_ms = Some(TIMEOUT_MS);
+    let mut parameters = vec![(WINDOW, "{previous} {due}"), (USES_STORE, "")];
+    if appends {
+        parameters.extend([(APPENDS, ""), (APPEND, "true"), (PARTS_FORMAT, DELTA)]);
+    }
+    for (name, value) in parameters {
+        job.steps[0]
+            .parameters
+            .insert(name.to_owned(), value.to_owned());
+    }
+    job
+}
+
+/// Puts the schedules. Then reads what they say, and sometimes acts.
+pub(super) fn operate(world: &mut World, at: MasterAt) {
+    if !world.faulty || !world.recipe.has(Feature::Pipeline) {
+        return;
+    }
+    let now_ms = true_time_ms(world.env.now_ms);
+    let (state, dice) = (&world.masters[at].state, &mut world.env.dice);
+    let Some(reports) = report(state, NAMES[0]).zip(report(state, NAMES[1])) else {
+        let (first_appends, runs_all) = (dice.chance(600), dice.chance(500));
+        let first = put(
+            NAMES[0],
+            None,
+            job(0, first_appends),
+            None,
+            runs_all,
+            now_ms,
+        );
+        let second = put(NAMES[1], Some(NAMES[0]), job(1, true), None, false, now_ms);
+        if world.pipeline.first_due_ms.is_none() {
+            world.pipeline.first_due_ms = Periodic.after(now_ms);
+            world.submit(at, Purpose::Unawaited, vec![first, second]);
+        }
+        return;
+    };
+
+    let (mut running, advice) = (Vec::new(), &mut world.pipeline.advice);
+    for (name, report) in NAMES.into_iter().zip([reports.0, reports.1]) {
+        let gaps = report.gaps.iter().filter(|gap| gap.refusal.is_none());
+        let times = gaps.flat_map(|gap| [gap.first_ms, gap.last_ms]);
+        advice.extend(times.map(|due_ms| Advice::Repeat(name, due_ms)));
+        for (job, run) in report.runs.iter().filter_map(|run| Some((run.job?, run))) {
+            if matches!(run.state, RunState::Failed | RunState::Cancelled) {
+                advice.extend([Advice::Retry(job), Advice::Repeat(name, run.due_ms)]);
+            } else if matches!(run.state, RunState::Queued | RunState::Running) {
+                running.push(job);
+            }
+        }
+    }
+
+    let key = format!("operator-{now_ms}");
+    let command = match (
+        dice.below(40),
+        advice.iter().nth(dice.index(advice.len().max(1))),
+    ) {
+        (0, _) if let Some(&job) = running.first() => Command::CancelJob { job },
+        (1..=3, _) => return world.outside.is_store_away = false,
+        (4..=9, Some(&Advice::Retry(job))) => Command::RetryJob { key, job },
+        (4..=9, Some(&Advice::Repeat(name, due_ms))) => repeat(state, name, due_ms, key),
+        _ => return,
+    };
+    world.env.note(Fact::OperatorActed);
+    world.submit(at, Purpose::Unawaited, vec![command]);
+}
+
+fn repeat(state: &State, name: &str, due_ms: u64, key: String) -> Command {
+    let schedule = state.schedules().get(name).expect("nobody removes it");
+    let known = recent_window(state.schedules(), schedule, due_ms);
+    let due: Due = known.unwrap_or_else(|| Periodic.due(due_ms));
+    Command::Schedule {
+        name: name.to_owned(),
+        command: ScheduleCommand::Run {
+            revision: schedule.revision,
+            key,
+            due,
+            job: filled(schedule, due),
+        },
+    }
+}
+
+/// Adds the window of a job to its table. Returns false if the job is no run of the pipeline.
+pub fn note_append(world: &mut World, job: &JobSpec) -> bool {
+    let window = job.steps[0].parameters.get(WINDOW);
+    let Some((Ok(start), Ok(end))) = window
+        .and_then(|window| window.split_once(' '))
+        .map(|(start, end)| (start.parse(), end.parse()))
+    else {
+        return false;
+    };
+    world.env.note(Fact::WindowAppended);
+    let windows = &mut world.pipeline.windows;
+    let overlaps = |(name, other): &(String, Range<u64>)| {
+        *name == job.name && other.start < end && start < other.end
+    };
+    if windows.iter().any(overlaps) {
+        let detail = format!("`{}` has appended the window until {end} twice", job.name);
+        world.oracle.report(Violation::new("S28", detail));
+    }
+    windows.push((job.name.clone(), start..end));
+    true
+}
+
+/// Checks that each period is in each table, or in a gap of its schedule or of the one before.
+pub fn check_end(world: &mut World) {
+    let state = world.oracle.state();
+    let (Some(first_ms), Some(first)) =
+        (world.pipeline.first_due_ms, state.schedules().get(NAMES[0]))
+    else {
+        return;
+    };
+    let mut gaps = Vec::new();
+    let mut missing = None;
+    for name in NAMES {
+        gaps.extend(
+            report(state, name)
+                .into_iter()
+                .flat_map(|report| report.gaps),
+        );
+        let spec = state
+            .schedules()
+            .get(name)
+            .map(|schedule| &schedule.spec.job);
+        if !spec.is_some_and(|job| jobs::has(job, APPENDS)) {
+            continue;
+        }
+        let windows = world.pipeline.windows.iter();
+        let own = windows
+            .filter(|(table, _)| table == name)
+            .map(|(_, window)| window.clone());
+        let listed = gaps.iter().map(|gap| gap.window_start_ms..gap.last_ms);
+        let known = Vec::from_iter(own.chain(listed));
+        let times = std::iter::successors(Some(first_ms), |time_ms| Some(time_ms + PERIOD_MS));
+        let mut times = times.take_while(|time_ms| *time_ms <= first.last_due_ms);
+        let lost =
+            times.find(|time_ms| !known.iter().any(|window| window.contains(&(time_ms - 1))));
+        missing =
+            missing.or(lost.map(|time_ms| format!("`{name}` has lost {time_ms} without a gap")));
+    }
+    if !gaps.is_empty() {
+        world.env.note(Fact::GapListed);
+    }
+    if let Some(detail) = missing {
+        world.oracle.report(Violation::new("S28", detail));
+    }
+}
