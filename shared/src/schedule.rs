@@ -138,13 +138,14 @@ pub struct ScheduleView {
 pub struct ScheduleReport {
     /// Its definition, its state and its last runs.
     pub view: ScheduleView,
-    /// The due times that lack a success, the oldest first. Empty if its job names no time.
+    /// The due times that lack a success, the oldest first. Empty unless its job or that of a
+    /// follower names a time.
     pub gaps: Vec<Gap>,
     /// True if the cluster has paused it, and no person.
     pub is_stopped: bool,
     /// Why its run needs a person, if it has long waited for one.
     pub blocked_by: Option<String>,
-    /// True if its next run appends the rows of the times that it has skipped, too.
+    /// True in a pause if its next run appends the rows of the times that it has skipped, too.
     pub covers_skipped: bool,
     /// Where release 0.6.0 and later ones read its line differently. Lists leave this out.
     pub warnings: Vec<String>,

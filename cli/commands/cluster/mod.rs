@@ -147,6 +147,10 @@ async fn cut_keys(client: &LeaderClient, view: &ClusterView) -> Vec<KeyUsage> {
 
 /// Returns the names of the caller's schedules that need attention, if a leader tells them soon.
 async fn troubled_schedules(client: &LeaderClient, view: &ClusterView) -> Vec<String> {
+    // An older leader would send all schedules.
+    if view.level < vivat_master::Level::V0_7.0 {
+        return Vec::new();
+    }
     let schedules = ask_briefly(view, client.schedules().troubled()).await;
     schedules
         .into_iter()

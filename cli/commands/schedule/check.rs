@@ -206,7 +206,8 @@ impl Checker<'_> {
     /// Warns of names that will not follow the files or the time, as the user may expect.
     fn note_names(&self, draft: &Draft) {
         for place in draft.inputs.iter().chain(&draft.output) {
-            if place.path.contains("{due") || place.path.contains("{previous") {
+            let path = place.path.replace("${", "");
+            if path.contains("{due") || path.contains("{previous") {
                 let text = format!(
                     "the braces of {} stay as they are; a placeholder looks like {{due:%Y-%m-%d}}",
                     place.display

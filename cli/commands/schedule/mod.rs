@@ -67,17 +67,24 @@ pub async fn schedule(app: &App, command: ScheduleCommand) -> Result<(), Failure
         ScheduleCommand::Resume(schedule) => resume(app, &client, &schedule.name).await,
         ScheduleCommand::Run(args) if args.dismiss => dismiss(app, &client, args).await,
         ScheduleCommand::Run(args) => run(app, &client, args).await,
-        ScheduleCommand::Rm { schedule, yes } => {
-            let name = get(&client, &schedule.name).await?.view.name;
-            confirm(yes, &format!("Remove the schedule {name}?")).await?;
-            client.schedules().remove(&name).await?;
-            app.print_change(&json!({"name": name}), &name, "removed")
-        }
+        ScheduleCommand::Rm { schedule, yes } => remove(app, &client, &schedule.name, yes).await,
     }
 }
 
 async fn get(client: &LeaderClient, name: &str) -> Result<ScheduleReport, Failure> {
     Ok(client.schedules().report(name, None, 0).await?.0)
+}
+
+async fn remove(app: &App, client: &LeaderClient, name: &str, yes: bool) -> Result<(), Failure> {
+    if let count @ 1.. = view::gap_times(&get(client, name).await?) {
+        app.note(&format!(
+            "its gaps go too, with {}: a new schedule of this name may add their rows twice",
+            counted(count, "due time")
+        ));
+    }
+    confirm(yes, &format!("Remove the schedule {name}?")).await?;
+    client.schedules().remove(name).await?;
+    app.print_change(&json!({"name": name}), name, "removed")
 }
 
 async fn list(app: &App, client: &LeaderClient) -> Result<(), Failure> {
@@ -179,6 +186,9 @@ async fn resume(app: &App, client: &LeaderClient, name: &str) -> Result<(), Fail
         app.footnote(&format!(
             "`vivat schedule run {name} --due TIME` runs one of them"
         ));
+        if schedule.is_stopped {
+            app.footnote("after a restore, first check that it has not run since the backup");
+        }
     }
     Ok(())
 }
@@ -227,7 +237,9 @@ async fn dismiss(app: &App, client: &LeaderClient, args: RunArgs) -> Result<(), 
         "has {} fewer in its gaps; {left} left",
         counted(dismissed, "due time")
     );
-    app.print_change(&json, name, &became)
+    app.print_change(&json, name, &became)?;
+    app.footnote("a later run of a dismissed time is a new job: an append adds its rows again");
+    Ok(())
 }
 
 /// Parses the value of a flag. A time without an offset is in the zone of the named schedule.

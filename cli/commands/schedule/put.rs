@@ -42,14 +42,16 @@ pub async fn put(app: &App, client: &LeaderClient, mut args: PutArgs) -> Result<
     require_level(client, "a schedule", Level::V0_6).await?;
     let placeholders = placeholders(client, &args).await?;
     let replaced = super::get(client, &args.schedule.name).await.ok();
-    draft_and_store(app, client, &args, &placeholders)
+    let stored = draft_and_store(app, client, &args, &placeholders)
         .await
         .map_err(|failure| Failure {
             message: placeholders.unmask(&failure.message),
             hint: placeholders.unmask(&failure.hint),
             ..failure
         })?;
-    let schedule = super::get(client, &args.schedule.name).await?;
+    // The schedule is stored, even if its report cannot be fetched now.
+    let report = super::get(client, &stored.name).await;
+    let schedule = report.unwrap_or_else(|_| ScheduleReport::new(stored));
 
     if let Some(replaced) = &replaced {
         note_replaced(app, replaced, &schedule);
@@ -104,9 +106,9 @@ fn note_replaced(app: &App, old: &ScheduleView, new: &ScheduleReport) {
 }
 
 /// Warns if every worker would refuse to send the job's notifications.
-async fn note_notify(app: &App, client: &LeaderClient, job: &JobSpec) -> Result<(), Failure> {
+async fn note_notify(app: &App, client: &LeaderClient, job: &JobSpec) {
     if job.notify.is_none() {
-        return Ok(());
+        return;
     }
     let round = RoundId {
         job: JobId(0),
@@ -114,7 +116,7 @@ async fn note_notify(app: &App, client: &LeaderClient, job: &JobSpec) -> Result<
         round: 0,
     };
     let task = TaskId::control(round, TaskKind::Notify);
-    let mut nodes = client.list_workers().await?;
+    let mut nodes = client.list_workers().await.unwrap_or_default();
     nodes.retain(|node| node.worker.state.is_connected());
     let refusals: Option<Vec<&str>> = nodes
         .iter()
@@ -126,7 +128,6 @@ async fn note_notify(app: &App, client: &LeaderClient, job: &JobSpec) -> Result<
         let kind = "notify-refused";
         app.note_own(Remark { kind, text });
     }
-    Ok(())
 }
 
 /// Warns of placeholders that may select other rows than the user expects.
@@ -184,7 +185,7 @@ async fn draft_and_store(
     client: &LeaderClient,
     args: &PutArgs,
     placeholders: &Placeholders,
-) -> Result<(), Failure> {
+) -> Result<ScheduleView, Failure> {
     let mut draft = draft(app, &args.line, placeholders).await?;
     let checker = Checker {
         app,
@@ -207,9 +208,8 @@ async fn draft_and_store(
         )
         .await?;
         let spec = specification(client, &mut uploads, args, &draft, placeholders).await?;
-        note_notify(app, client, &spec.job).await?;
-        client.schedules().put(&spec).await?;
-        Ok::<_, Failure>(())
+        note_notify(app, client, &spec.job).await;
+        Ok::<_, Failure>(client.schedules().put(&spec).await?)
     }
     .await;
     // A request without an answer may have taken them. The masters remove those that nobody has.

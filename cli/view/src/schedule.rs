@@ -204,8 +204,8 @@ pub fn problems(view: &ScheduleReport) -> Vec<String> {
     if let Some(reason) = view.pause_reason.as_ref().filter(|_| view.is_stopped) {
         let name = &view.name;
         problems.push(format!(
-            "the cluster has paused it: {reason}; `vivat schedule resume {name}` ends the pause, \
-             and `pause` accepts it"
+            "the cluster has paused it: {reason}; once that is mended, `vivat schedule resume \
+             {name}` ends the pause; `pause` accepts it"
         ));
     }
     if let Some(reason) = &view.blocked_by {

@@ -248,7 +248,7 @@ pub const OWNER_SCHEDULE_BYTES_MAX: u64 = SCHEDULE_BYTES_MAX / 8;
 pub const REFUSED_JOB_INTERVAL_MS: u64 = 60_000;
 /// The runs that a schedule shows.
 pub const RUNS_KEPT_MAX: usize = 20;
-/// The ranges of due times without a success that a schedule tells apart, and as many with one.
+/// The ranges of due times that a schedule keeps of each kind: open, succeeded, and once open.
 pub const OUTCOME_RANGES_MAX: usize = 100;
 /// The jobs that a schedule keeps because they may have committed.
 pub const UNSETTLED_RUNS_MAX: usize = 5;

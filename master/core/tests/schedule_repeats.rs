@@ -4,7 +4,7 @@ use vivat_core::LivenessView;
 use vivat_core::command::{Command, ScheduleCommand};
 use vivat_core::duties::{Retention, forgettable};
 use vivat_core::limits::BLOCKED_AFTER_MS;
-use vivat_core::schedules::{ClusterTime, Syntax, Waits, recent_window, run_remarks};
+use vivat_core::schedules::{ClusterTime, Syntax, Waits, meant_time, recent_window, run_remarks};
 use vivat_core::view;
 use vivat_shared::details::ScheduleAlert;
 use vivat_shared::ids::JobId;
@@ -197,14 +197,63 @@ fn gap_outlasts_the_listed_runs_and_keeps_its_windows() {
 }
 
 #[test]
-fn failed_run_for_now_is_no_gap_once_its_window_is_covered() {
+fn failed_run_for_now_is_no_gap_but_that_of_a_skipped_time_stays_one() {
     let mut runner = cluster(&["a inputs=/{due}"]);
-    runner.check("run a 5 k", "job-1, created");
+    runner.check("try a 5 k", "job-1, created");
     runner.check("cancel job-1", "ended");
-    assert_eq!(gaps(&runner, "a"), "0-5");
-    runner.check("wake a 10", "job-2, created");
-    runner.succeed("job-2", 1);
     assert_eq!(gaps(&runner, "a"), "");
+    runner.check("run a 10 skipped", "job-2, created");
+    runner.check("cancel job-2", "ended");
+    runner.check("wake a 20", "job-3, created");
+    runner.succeed("job-3", 1);
+    assert_eq!(gaps(&runner, "a"), "0-10");
+}
+
+#[test]
+fn failure_is_a_gap_if_only_a_follower_names_a_time() {
+    let mut runner = cluster(&["a", "b after=a", "c after=b append={previous}"]);
+    for (job, seconds) in [("job-1", 10), ("job-2", 20)] {
+        runner.check(&format!("wake a {seconds}"), job);
+        runner.check(&format!("cancel {job}"), "ended");
+    }
+    assert_eq!(gaps(&runner, "a"), "0-20");
+    runner.check("pause a", "done");
+    assert!(report(&runner, "a").covers_skipped);
+}
+
+#[test]
+fn repeat_for_a_failed_follower_spares_its_sibling_and_a_dismissed_one() {
+    let mut runner = cluster(&["a", "b after=a append={due}", "c after=a append={due}"]);
+    for (name, job) in [("a", "job-1"), ("b", "job-2")] {
+        runner.check(&format!("wake {name} 10"), job);
+        runner.succeed(job, 1);
+    }
+    runner.check("wake c 10", "job-3, created");
+    runner.check("cancel job-3", "ended");
+    runner.check("dismiss c", "done");
+    runner.check("run a 10 k", "job-4, created");
+    runner.succeed("job-4", 1);
+    runner.check("wake b 10", "done");
+    runner.check("wake c 10", "done");
+    assert_eq!(runner.state().last_job(), 4);
+}
+
+#[test]
+fn time_within_a_gap_is_taken_for_a_mistake_and_a_follower_skips_no_time_silently() {
+    let mut runner = cluster(&["a inputs=/{due}", "b after=a append={due}"]);
+    for (job, seconds) in [("job-1", 10), ("job-2", 20)] {
+        runner.check(&format!("wake a {seconds}"), job);
+        runner.check(&format!("cancel {job}"), "ended");
+    }
+    let first = runner.state().schedules().get("a").unwrap();
+    let meant = [7, 10, 13, 20, 21].map(|at| meant_time(runner.state(), first, at * 1_000));
+    assert_eq!(meant, [Some(10_000), None, Some(20_000), None, None]);
+
+    runner.check("pause b", "done");
+    runner.check("run a 20 k", "job-3, created");
+    runner.succeed("job-3", 1);
+    runner.check("resume b 25", "done");
+    assert_eq!(gaps(&runner, "b"), "10-20");
 }
 
 #[test]

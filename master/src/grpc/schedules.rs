@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use tonic::{Request, Response, Status};
 use vivat_core::apply::check_spec;
 use vivat_core::command::{Command, Rejection, Reply, ScheduleCommand};
 use vivat_core::schedules::{
-    Calendar, ClusterTime, PAUSED_BY_HAND, Syntax, advance_for_put, check_run_now, recent_window,
-    run_remarks, skip_passed,
+    Calendar, ClusterTime, PAUSED_BY_HAND, Syntax, advance_for_put, check_run_now, meant_time,
+    recent_window, run_remarks, skip_passed,
 };
 use vivat_core::state::Schedule;
 use vivat_core::{Level, State, view};
@@ -101,10 +102,13 @@ impl ScheduleService for Services {
     ) -> Result<Response<v1::ListSchedulesResponse>, Status> {
         let (caller, request) = opened(request)?;
         read(self, |state, now| {
-            let mut visible = state
-                .schedules()
-                .list_for(&caller, &request.after)
-                .filter(|schedule| !request.only_troubled || view::needs_attention(schedule, now));
+            let mut visible =
+                state
+                    .schedules()
+                    .list_for(&caller, &request.after)
+                    .filter(|schedule| {
+                        !request.only_troubled || view::needs_attention(state, schedule, now)
+                    });
             let schedules = visible
                 .by_ref()
                 .take(PAGE_SCHEDULES)
@@ -202,6 +206,8 @@ impl ScheduleService for Services {
         let (recent, remarks) = read(self, |state, _| {
             if request.due_ms.is_none() {
                 check_run_now(state.schedules(), &schedule)?;
+            } else if let Some(failed_ms) = meant_time(state, &schedule, at_ms) {
+                return Err(inside_gap(&schedule, failed_ms));
             }
             let recent = recent_window(state.schedules(), &schedule, at_ms);
             Ok((recent, run_remarks(state, &schedule, at_ms)))
@@ -209,11 +215,22 @@ impl ScheduleService for Services {
         .await?;
         let cron = template.cron()?;
         let due = recent.unwrap_or_else(|| cron.due(at_ms));
-        let command = ScheduleCommand::Run {
-            revision: schedule.revision,
-            key: request.key,
-            due,
-            job: template.fill(due).map_err(Status::invalid_argument)?,
+        let (revision, key) = (schedule.revision, request.key);
+        let job = template.fill(due).map_err(Status::invalid_argument)?;
+        let command = if request.due_ms.is_none() && self.raft.level() >= Level::V0_7 {
+            ScheduleCommand::Try {
+                revision,
+                key,
+                due,
+                job,
+            }
+        } else {
+            ScheduleCommand::Run {
+                revision,
+                key,
+                due,
+                job,
+            }
         };
         let reply = propose(self, &caller, &request.name, command).await?;
         let Reply::Job { job, .. } = reply else {
@@ -249,6 +266,20 @@ impl ScheduleService for Services {
 impl From<CalendarError> for Status {
     fn from(error: CalendarError) -> Self {
         Self::invalid_argument(error.to_string())
+    }
+}
+
+fn inside_gap(schedule: &Schedule, failed_ms: u64) -> Rejection {
+    let failed = i64::try_from(failed_ms)
+        .ok()
+        .and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    Rejection::ScheduleConflict {
+        name: schedule.spec.name.clone(),
+        problem: format!(
+            "that time is within the window of a failed run, so rows would be added twice: repeat \
+             that run with `--due {}`",
+            failed.unwrap_or_default()
+        ),
     }
 }
 

@@ -45,6 +45,11 @@ fn check(context: &Context<'_>, job: &Job, key: &str) -> Result<Resume, Rejectio
         job: job.id,
         problem: problem.to_owned(),
     };
+    // Only its schedule knows whether a run's rows are there by now.
+    let anew = match state.schedules.origins.get(&job.id) {
+        Some(origin) => format!("see `vivat schedule show {}`", origin.schedule),
+        None => "submit it again".to_owned(),
+    };
     if key.is_empty() || key.len() > JOB_KEY_BYTES_MAX {
         return Err(refuse("the retry's key has no or too many bytes"));
     }
@@ -55,14 +60,14 @@ fn check(context: &Context<'_>, job: &Job, key: &str) -> Result<Resume, Rejectio
     let resume = match (&ended.end, &ended.resume) {
         (JobEnd::Succeeded, _) => return Err(refuse("it succeeded")),
         (JobEnd::Failed(_) | JobEnd::Cancelled, None) => {
-            return Err(refuse("nothing of it is left: submit it again"));
+            return Err(refuse(&format!("nothing of it is left: {anew}")));
         }
         (JobEnd::Failed(_) | JobEnd::Cancelled, Some(resume)) => resume,
     };
     if job.numbers > RETRY_NUMBER_MAX {
-        return Err(refuse(
-            "the numbers of its attempts are used up: submit it again",
-        ));
+        return Err(refuse(&format!(
+            "the numbers of its attempts are used up: {anew}"
+        )));
     }
     let is_there = |dataset: &&DatasetId| {
         let known = state.directory.get(**dataset);
@@ -70,7 +75,7 @@ fn check(context: &Context<'_>, job: &Job, key: &str) -> Result<Resume, Rejectio
     };
     let mut given = resume.datasets.iter().chain(&resume.side_datasets);
     if let Some(gone) = given.find(|dataset| !is_there(dataset)) {
-        let problem = format!("{gone}, which it reads, was removed: submit it again");
+        let problem = format!("{gone}, which it reads, was removed: {anew}");
         return Err(refuse(&problem));
     }
     let caller = on_behalf(&context.caller, job);

@@ -73,4 +73,11 @@ pub enum ScheduleCommand {
     NoteBlocked { job: JobId, reason: Option<String> },
     /// Takes one due time off the list of gaps, or else all. Since level 6.
     Dismiss { due_ms: Option<u64> },
+    /// Like `Run`, for the present time. The next due time covers its window. Since level 6.
+    Try {
+        revision: u64,
+        key: String,
+        due: Due,
+        job: Box<FilledJob>,
+    },
 }

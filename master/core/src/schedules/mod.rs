@@ -11,10 +11,10 @@ use vivat_shared::schedule::{Missed, SkippedTimes};
 
 pub(crate) use self::placeholders::named_ends;
 pub use self::placeholders::{Piece, Syntax, WindowEnd, pieces};
-pub use self::repeats::run_remarks;
 pub(crate) use self::repeats::{
-    RunPlan, Starter, appends, keeps_job, outcome_of, plan_run, retry_problem,
+    CANNOT_TELL, RunPlan, Starter, appends, keeps_job, outcome_of, plan_run, retry_problem,
 };
+pub use self::repeats::{meant_time, run_remarks};
 pub use self::waits::Waits;
 use crate::command::{Advance, Due, FilledJob, Rejection, ScheduleCommand};
 use crate::limits::{SKIPPED_COUNTED_MAX, SKIPPED_LISTED_MAX};
@@ -175,30 +175,29 @@ pub fn recent_window(schedules: &Schedules, schedule: &Schedule, at_ms: u64) -> 
 ///
 /// If its job or that of a follower would therefore append rows twice.
 pub fn check_run_now(schedules: &Schedules, schedule: &Schedule) -> Result<(), Rejection> {
-    let mut started = vec![schedule];
-    while let Some(own) = started.pop() {
-        let spec = &own.spec;
-        if appends_window(own) {
-            return Err(Rejection::ScheduleConflict {
-                name: schedule.spec.name.clone(),
-                problem: format!(
-                    "`{}` appends from {{previous}} on, so its next run would add the same rows \
-                     again: name a past due time that has not run with `--due`",
-                    spec.name
-                ),
-            });
-        }
-        for name in schedules.followers(&spec.name) {
-            started.extend(schedules.get(&name).map(AsRef::as_ref));
-        }
-    }
-    Ok(())
+    let Some(appender) = window_appender(schedules, schedule) else {
+        return Ok(());
+    };
+    Err(Rejection::ScheduleConflict {
+        name: schedule.spec.name.clone(),
+        problem: format!(
+            "`{}` appends from {{previous}} on, so its next run would add the same rows again: \
+             name a past due time that has not run with `--due`",
+            appender.spec.name
+        ),
+    })
 }
 
-/// Returns true if a schedule appends the rows of each window, so that windows must not overlap.
-pub(crate) fn appends_window(schedule: &Schedule) -> bool {
-    let job = &schedule.spec.job;
-    appends(job) && named_ends(job, schedule.syntax()).contains(&WindowEnd::Previous)
+/// Returns the schedule or a follower, if it appends the rows of each window. Windows must not
+/// overlap then.
+pub(crate) fn window_appender<'s>(
+    schedules: &'s Schedules,
+    schedule: &'s Schedule,
+) -> Option<&'s Schedule> {
+    schedules.with_followers(schedule).into_iter().find(|own| {
+        let job = &own.spec.job;
+        appends(job) && named_ends(job, own.syntax()).contains(&WindowEnd::Previous)
+    })
 }
 
 /// Returns the times of a cron line from the schedule's next one on, up to but without `end_ms`.

@@ -9,12 +9,13 @@ use vivat_shared::table_output::TableOutput;
 
 use crate::state::{Job, JobEnd, Life, Outcome, Schedule, State};
 
-const CANNOT_TELL: &str = "the masters cannot tell whether a run has added the rows of this time: \
+pub(crate) const CANNOT_TELL: &str = "the masters cannot tell whether a run has added the rows of this time: \
     look at the table; `--dismiss` then takes the time off the list";
 const HAS_SUCCEEDED: &str =
     "it has already succeeded for this time, and running it would add its rows again";
 const HAS_LEFT_OUT: &str = "its run has added the rows of all inputs that it has not left out, and \
     running it would add them again: load the others by hand, then use `--dismiss`";
+const IS_DISMISSED: &str = "somebody has dismissed this time, and its rows may be there";
 
 /// What starts a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,32 +64,38 @@ pub(crate) fn plan_run(
         return RunPlan::NewJob;
     }
 
-    let follows_repeat = starter == Starter::Trigger && follows_failure(state, schedule, at_ms);
+    let follows_repeat =
+        || starter == Starter::Trigger && has_failed_anywhere(state, schedule, at_ms);
     match outcome {
         Some(Outcome::Unsettled(_) | Outcome::Unknown) => RunPlan::Refuse(CANNOT_TELL),
-        None if follows_repeat && at_ms <= outcomes.forgotten_until_ms => {
+        None if at_ms <= outcomes.forgotten_until_ms && follows_repeat() => {
             RunPlan::Refuse(CANNOT_TELL)
         }
         Some(Outcome::Mended) => RunPlan::Refuse(HAS_SUCCEEDED),
-        Some(Outcome::Succeeded) if follows_repeat => RunPlan::Refuse(HAS_SUCCEEDED),
+        Some(Outcome::Succeeded) if follows_repeat() => RunPlan::Refuse(HAS_SUCCEEDED),
+        Some(Outcome::Dismissed) if starter == Starter::Trigger => RunPlan::Refuse(IS_DISMISSED),
         Some(Outcome::Partial) => RunPlan::Refuse(HAS_LEFT_OUT),
         Some(Outcome::Succeeded | Outcome::Failed | Outcome::Dismissed) | None => RunPlan::NewJob,
     }
 }
 
-/// Returns true if a time has once failed in a schedule that this one follows, however far up.
-fn follows_failure(state: &State, schedule: &Schedule, at_ms: u64) -> bool {
+/// Returns true if a time has once failed in any of the schedules that one cron line starts.
+fn has_failed_anywhere(state: &State, schedule: &Schedule, at_ms: u64) -> bool {
     let schedules = &state.schedules;
-    let followed = schedules.chain(&schedule.spec).skip(1);
-    followed
-        .filter_map(|spec| schedules.get(&spec.name)?.memory.outcomes.get(at_ms))
+    let first = schedules.chain(&schedule.spec).last();
+    let first = first.and_then(|spec| schedules.get(&spec.name));
+    let all = schedules.with_followers(first.map_or(schedule, AsRef::as_ref));
+    all.into_iter()
+        .filter_map(|own| own.memory.outcomes.get(at_ms))
         .any(|outcome| outcome != Outcome::Succeeded)
 }
 
 /// Returns why a run's job must not be retried: another job may have added its rows.
 pub(crate) fn retry_problem(schedule: &Schedule, job: &Job, at_ms: u64) -> Option<String> {
+    if !appends(&job.spec) {
+        return None;
+    }
     let problem = match schedule.memory.outcomes.get(at_ms)? {
-        _ if !appends(&job.spec) => return None,
         Outcome::Failed | Outcome::Dismissed => return None,
         Outcome::Unsettled(own) if own == job.id => return None,
         Outcome::Unsettled(other) => format!("{other} may have added the same rows: retry that"),
@@ -122,8 +129,20 @@ pub(crate) fn outcome_of(job: &Job) -> Option<Outcome> {
     })
 }
 
-/// Returns what a user should know about a run by hand: that it continues a job, and which
-/// followers will not run after it.
+/// Returns the failed time that a user has probably meant. A run for `at_ms` would append a part of
+/// its window, and its repeat that part again.
+#[must_use]
+pub fn meant_time(state: &State, schedule: &Schedule, at_ms: u64) -> Option<u64> {
+    let failed_ms = schedule.memory.outcomes.open_time_around(at_ms)?;
+    let started = state.schedules.with_followers(schedule);
+    started
+        .iter()
+        .any(|own| appends(&own.spec.job))
+        .then_some(failed_ms)
+}
+
+/// Returns what a user should know about a run by hand: that it continues a job or appends again,
+/// and which followers will not run after it.
 #[must_use]
 pub fn run_remarks(state: &State, schedule: &Schedule, at_ms: u64) -> Vec<String> {
     let mut remarks = Vec::new();
@@ -131,6 +150,11 @@ pub fn run_remarks(state: &State, schedule: &Schedule, at_ms: u64) -> Vec<String
         remarks.push(format!(
             "{job} may have committed, so this continues it with the line that it had"
         ));
+    }
+    let has_succeeded = schedule.memory.outcomes.get(at_ms) == Some(Outcome::Succeeded);
+    if has_succeeded && appends(&schedule.spec.job) {
+        remarks
+            .push("it has already succeeded for this time, so this adds its rows again".to_owned());
     }
     let schedules = &state.schedules;
     let mut names = schedules.followers(&schedule.spec.name);

@@ -41,8 +41,9 @@ impl Waits {
         for (job, schedule) in active_runs(state) {
             let wait = wait_reason(state, job, liveness).filter(|own| NEED_A_PERSON.contains(own));
             let since_ms = former.get(&job).copied().unwrap_or(age_ms);
-            self.since_ms
-                .extend(wait.is_some().then_some((job, since_ms)));
+            if wait.is_some() {
+                self.since_ms.insert(job, since_ms);
+            }
 
             let is_long = age_ms.saturating_sub(since_ms) >= BLOCKED_AFTER_MS;
             let reason = match (wait, &schedule.memory.blocked_by) {

@@ -123,16 +123,20 @@ impl Outcomes {
         self.ranges.iter().filter(|range| range.outcome.is_open())
     }
 
+    /// Returns the open time whose window has another time, one that has never run.
+    pub(crate) fn open_time_around(&self, at_ms: u64) -> Option<u64> {
+        let is_around =
+            |range: &&TimeRange| (range.first.previous_ms + 1..range.last_ms).contains(&at_ms);
+        let range = self
+            .open()
+            .find(is_around)
+            .filter(|_| self.get(at_ms).is_none())?;
+        let start_ms = range.first.previous_ms;
+        Some(start_ms + (at_ms - start_ms).checked_next_multiple_of(range.period_ms())?)
+    }
+
     /// Adds the outcome of one more run.
     pub(crate) fn add(&mut self, due: Due, outcome: Outcome) {
-        if outcome == Outcome::Succeeded {
-            // A run for now has a part of the next window, so it leaves no gap of its own.
-            self.ranges.retain(|range| {
-                let is_covered =
-                    due.previous_ms <= range.first.previous_ms && range.last_ms < due.at_ms;
-                !(is_covered && range.outcome == Outcome::Failed && range.count() == 1)
-            });
-        }
         let former = self.get(due.at_ms);
         self.set(due, former.map_or(outcome, |former| former.then(outcome)));
     }
@@ -217,13 +221,18 @@ impl Outcomes {
             range.outcome = Outcome::Unknown;
         }
 
-        while let [oldest, ref newer @ ..] = self.positions(false)[..]
-            && newer.len() >= OUTCOME_RANGES_MAX
-        {
-            let last_ms = self.ranges.remove(oldest).last_ms;
-            self.forgotten_until_ms = self.forgotten_until_ms.max(last_ms);
+        // Many successes must not displace the times whose repeats are refused.
+        let is_success = |outcome| outcome == Outcome::Succeeded;
+        let was_open = |outcome| matches!(outcome, Outcome::Mended | Outcome::Dismissed);
+        for is_of_kind in [is_success, was_open] {
+            while let [oldest, ref newer @ ..] = self.positions(is_of_kind)[..]
+                && newer.len() >= OUTCOME_RANGES_MAX
+            {
+                let last_ms = self.ranges.remove(oldest).last_ms;
+                self.forgotten_until_ms = self.forgotten_until_ms.max(last_ms);
+            }
         }
-        while let [oldest, second, ref newer @ ..] = self.positions(true)[..]
+        while let [oldest, second, ref newer @ ..] = self.positions(Outcome::is_open)[..]
             && newer.len() + 1 >= OUTCOME_RANGES_MAX
         {
             let second = self.ranges.remove(second);
@@ -234,9 +243,9 @@ impl Outcomes {
         }
     }
 
-    fn positions(&self, are_open: bool) -> Vec<usize> {
+    fn positions(&self, is_wanted: fn(Outcome) -> bool) -> Vec<usize> {
         (0..self.ranges.len())
-            .filter(|position| self.ranges[*position].outcome.is_open() == are_open)
+            .filter(|position| is_wanted(self.ranges[*position].outcome))
             .collect()
     }
 }
@@ -297,6 +306,8 @@ mod tests {
         assert_eq!(outcomes.open().map(TimeRange::count).sum::<u64>(), 500);
         assert_eq!(outcomes.get(20), Some(Outcome::Unknown));
         assert_eq!(outcomes.get(9_990), Some(Outcome::Failed));
+        outcomes.add(due(1), Outcome::Succeeded);
+        assert_eq!(outcomes.get(10), Some(Outcome::Mended));
         assert_eq!(outcomes.dismiss(Some(20)), 401);
         assert_eq!(outcomes.dismiss(None), 99);
         assert_eq!(outcomes.open().count(), 0);

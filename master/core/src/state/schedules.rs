@@ -62,6 +62,8 @@ pub(crate) struct Memory {
     pub(crate) stores: Vec<String>,
     /// Why its active run needs a person.
     pub(crate) blocked_by: Option<String>,
+    /// The last job that a user has started for no due time. Its failure is no gap.
+    pub(crate) trial: Option<JobId>,
 }
 
 /// One schedule.
@@ -333,6 +335,22 @@ impl Schedules {
             .take_while(|(followed, _)| **followed == *name)
             .map(|(_, follower)| Arc::clone(follower))
             .collect()
+    }
+
+    /// Returns a schedule and all that follow it, however far down.
+    pub(crate) fn with_followers<'s>(&'s self, first: &'s Schedule) -> Vec<&'s Schedule> {
+        let (mut all, mut waiting) = (Vec::new(), vec![first]);
+        while let Some(schedule) = waiting.pop() {
+            let names = self.followers(&schedule.spec.name);
+            waiting.extend(
+                names
+                    .iter()
+                    .filter_map(|name| self.get(name))
+                    .map(Arc::as_ref),
+            );
+            all.push(schedule);
+        }
+        all
     }
 
     pub(crate) fn usage(&self) -> ScheduleUsage {

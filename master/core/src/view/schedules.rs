@@ -5,7 +5,7 @@ use vivat_shared::schedule::{Gap, OVERDUE_AFTER_MS, RunState, ScheduleReport, Sc
 use vivat_shared::view::JobState;
 
 use super::with_doubt;
-use crate::schedules::{ClusterTime, RunPlan, Starter, appends_window, named_ends, plan_run};
+use crate::schedules::{ClusterTime, RunPlan, Starter, named_ends, plan_run, window_appender};
 use crate::state::{Outcome, RunCounts, Schedule, State, TimeRange};
 
 /// Clocks that differ by less are no reason for a wait.
@@ -57,22 +57,32 @@ pub fn schedule(state: &State, schedule: &Schedule, now: ClusterTime) -> Schedul
         is_overdue: is_overdue(schedule, now),
         runs,
     });
-    report.gaps = gaps(schedule)
+    report.gaps = gaps(state, schedule)
         .map(|range| gap(state, schedule, range))
         .collect();
     report.is_stopped = schedule.is_stopped();
     report.blocked_by.clone_from(&schedule.memory.blocked_by);
-    report.covers_skipped = schedule.follows().is_none()
+    report.covers_skipped = schedule.pause_reason.is_some()
+        && schedule.follows().is_none()
         && schedule.window_start_ms.is_some()
-        && appends_window(schedule);
+        && window_appender(&state.schedules, schedule).is_some();
     report
 }
 
-/// Returns the times without a success. A job that names no time makes up for them in its next run.
-fn gaps(schedule: &Schedule) -> impl Iterator<Item = &TimeRange> {
+/// Returns the times without a success. If neither the job nor a follower names a time, the next
+/// run makes up for them.
+fn gaps<'s>(
+    state: &State,
+    schedule: &'s Schedule,
+) -> impl Iterator<Item = &'s TimeRange> + use<'s> {
     let outcomes = &schedule.memory.outcomes;
+    let names_time = |own: &Schedule| !named_ends(&own.spec.job, own.syntax()).is_empty();
     let are_listed = outcomes.open().next().is_some()
-        && !named_ends(&schedule.spec.job, schedule.syntax()).is_empty();
+        && state
+            .schedules
+            .with_followers(schedule)
+            .into_iter()
+            .any(names_time);
     outcomes.open().filter(move |_| are_listed)
 }
 
@@ -98,13 +108,13 @@ fn gap(state: &State, schedule: &Schedule, range: &TimeRange) -> Gap {
 
 /// Returns true if somebody should look at a schedule.
 #[must_use]
-pub fn needs_attention(schedule: &Schedule, now: ClusterTime) -> bool {
+pub fn needs_attention(state: &State, schedule: &Schedule, now: ClusterTime) -> bool {
     let is_failing = schedule.pause_reason.is_none() && schedule.last_failure().is_some();
     is_failing
         || is_overdue(schedule, now)
         || schedule.is_stopped()
         || schedule.memory.blocked_by.is_some()
-        || gaps(schedule).next().is_some()
+        || gaps(state, schedule).next().is_some()
 }
 
 /// Counts all schedules. Without the time, which only a leader has, it counts only their runs.
@@ -118,7 +128,7 @@ pub fn schedule_counts(state: &State, now: Option<ClusterTime>) -> ScheduleCount
         return counts;
     };
     for schedule in state.schedules.iter() {
-        counts.gap_times += gaps(schedule).map(TimeRange::count).sum::<u64>();
+        counts.gap_times += gaps(state, schedule).map(TimeRange::count).sum::<u64>();
         counts.stopped += u64::from(schedule.is_stopped());
         counts.blocked += u64::from(schedule.memory.blocked_by.is_some());
         if schedule.pause_reason.is_some() {

@@ -8,6 +8,7 @@
 //! pause NAME                  resume NAME TIME
 //! run NAME TIME KEY           remove-schedule NAME
 //! dismiss NAME [due=TIME]     note-blocked NAME JOB [reason=WORD]
+//! try NAME TIME KEY           a run for now
 //! request KEY HASH [OPTIONS OF A JOB]
 //! mark-upload DATASET
 //! ```
@@ -135,6 +136,12 @@ pub fn command(words: &Words<'_>, state: &State) -> Option<Command> {
         "note-blocked" => ScheduleCommand::NoteBlocked {
             job: words.parse(2),
             reason: words.options.get("reason").map(ToString::to_string),
+        },
+        "try" => ScheduleCommand::Try {
+            revision: schedule().revision,
+            key: words.key(3),
+            due: calendar().due(time_ms()),
+            job: job(schedule()),
         },
         "remove-schedule" => ScheduleCommand::Remove,
         _ => return None,

@@ -71,6 +71,7 @@ fn notify(context: &mut Context<'_>, schedule: &Schedule, state: &str, reason: &
     let caller = context.caller.clone();
     act_as_owner(context, schedule);
     if let Ok(job) = create_stand_in(context, schedule, &spec) {
+        let now_ms = context.state.now_ms;
         let origins = &context.state.schedules.origins;
         let active = schedule.active.and_then(|active| origins.get(&active.job));
         let due_ms = active
@@ -79,7 +80,7 @@ fn notify(context: &mut Context<'_>, schedule: &Schedule, state: &str, reason: &
         if let Some(reported) = context.state.reported_mut(job) {
             reported.lasting.add(&ScheduledRun {
                 schedule: schedule.spec.name.clone(),
-                due_ms: due_ms.unwrap_or(schedule.last_due_ms),
+                due_ms: due_ms.unwrap_or(now_ms),
                 is_refused: true,
             });
             let state = state.to_owned();

@@ -20,9 +20,25 @@ pub(super) fn note_outcome(state: &mut State, name: &str, due: Due, outcome: Out
     }
 }
 
+/// Makes gaps of the times that a follower skips in a pause. No later window has them.
+pub(super) fn note_skipped_queue(state: &mut State, schedule: &Schedule) {
+    let outcomes = &schedule.memory.outcomes;
+    for queued in &schedule.queue {
+        let may_have_run = queued.due.at_ms <= outcomes.forgotten_until_ms;
+        if outcomes.get(queued.due.at_ms).is_none() {
+            let outcome = if may_have_run {
+                Outcome::Unknown
+            } else {
+                Outcome::Failed
+            };
+            note_outcome(state, &schedule.spec.name, queued.due, outcome);
+        }
+    }
+}
+
 /// Records what the job of a run has done, when it has ended.
-pub(super) fn note_job(state: &mut State, name: &str, due: Due, job: JobId) {
-    let Some(job) = state.job(job).filter(|_| state.level >= Level::V0_7) else {
+pub(super) fn note_job(state: &mut State, name: &str, due: Due, id: JobId) {
+    let Some(job) = state.job(id).filter(|_| state.level >= Level::V0_7) else {
         return;
     };
     let Some(outcome) = outcome_of(job) else {
@@ -32,7 +48,9 @@ pub(super) fn note_job(state: &mut State, name: &str, due: Due, job: JobId) {
     let answered = Vec::from_iter(answered.take(KNOWN_STORES_MAX));
     state.schedules.update(name, |schedule| {
         let memory = &mut schedule.memory;
-        memory.outcomes.add(due, outcome);
+        if memory.trial != Some(id) || outcome != Outcome::Failed {
+            memory.outcomes.add(due, outcome);
+        }
         memory.blocked_by = None;
         for StoreAnswered { store } in answered {
             memory.stores.retain(|known| *known != store);

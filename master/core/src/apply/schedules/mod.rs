@@ -55,6 +55,21 @@ pub(super) fn apply(
             let schedule = unchanged(found?, *revision)?;
             runs::run_by_hand(context, &schedule, key, *due, job)
         }
+        ScheduleCommand::Try {
+            revision,
+            key,
+            due,
+            job,
+        } => {
+            context.check_level(Level::V0_7)?;
+            let schedule = unchanged(found?, *revision)?;
+            let reply = runs::run_by_hand(context, &schedule, key, *due, job)?;
+            if let Reply::Job { job, created: true } = reply {
+                let schedules = &mut context.state.schedules;
+                schedules.update(name, |schedule| schedule.memory.trial = Some(job));
+            }
+            Ok(reply)
+        }
         ScheduleCommand::NotifyOverdue { job } => notify_overdue(context, found?.as_ref(), *job),
         ScheduleCommand::NoteBlocked { job, reason } => {
             alerts::note_blocked(context, found?.as_ref(), *job, reason.as_ref())
@@ -110,7 +125,8 @@ fn check_not_revoked(state: &State, schedule: &Schedule) -> Result<(), Rejection
     let Some(reason) = revocation(&state.admission, schedule) else {
         return Ok(());
     };
-    let problem = format!("{reason}: allow its owner again, or remove it and put it anew");
+    let problem =
+        format!("{reason}: allow its owner again, or remove it with its gaps and put it anew");
     Err(conflict(schedule, problem))
 }
 
@@ -137,6 +153,7 @@ fn resume(state: &mut State, schedule: &Schedule, advance: &Advance) -> Result<R
     check_not_revoked(state, schedule)?;
     check_advance(schedule, advance)?;
 
+    memory::note_skipped_queue(state, schedule);
     skip(
         &mut state.schedules,
         schedule,

@@ -17,8 +17,9 @@ use super::{changed, check_not_revoked, conflict, memory};
 use crate::apply::effects::fail_job;
 use crate::apply::{Context, describe_job, retry_job, submit_job};
 use crate::command::{Advance, Due, FilledJob, Rejection, Reply};
+use crate::level::Level;
 use crate::limits::{QUEUED_RUNS_MAX, REASON_BYTES_MAX, REFUSED_JOB_INTERVAL_MS};
-use crate::schedules::{RunPlan, Starter, plan_run, retry_problem, summarize};
+use crate::schedules::{CANNOT_TELL, RunPlan, Starter, plan_run, retry_problem, summarize};
 use crate::state::{ActiveRun, Job, JobEnd, JobOrigin, Life, Outcome, QueuedRun, Schedule, State};
 
 /// Uses up a due time, even if its job is refused: the next one must still start.
@@ -61,27 +62,16 @@ pub(super) fn fire(
 
     act_as_owner(context, schedule);
     let key = free_key(context.state, schedule);
-    let refusal = match plan_run(context.state, schedule, due.at_ms, Starter::Trigger) {
-        RunPlan::NewJob => None,
+    match plan_run(context.state, schedule, due.at_ms, Starter::Trigger) {
+        RunPlan::NewJob => {}
         RunPlan::Continue(job) => {
             let retries = context.state.job(job).map_or(0, |job| job.retries);
-            match continue_job(context, &format!("{key}-{retries}"), job) {
-                Ok(reply) => return Ok(reply),
-                Err(refusal) => Some(refusal.to_string()),
-            }
+            let continued = continue_job(context, schedule, &format!("{key}-{retries}"), job);
+            return Ok(
+                continued.unwrap_or_else(|_| spare(context.state, schedule, due, CANNOT_TELL))
+            );
         }
-        RunPlan::Refuse(reason) => Some(reason.to_owned()),
-    };
-    if let Some(reason) = refusal {
-        if schedule.memory.outcomes.get(due.at_ms).is_none() {
-            memory::note_outcome(context.state, name, due, Outcome::Unknown);
-        }
-        let skipped = summarize([due.at_ms].into_iter());
-        context
-            .state
-            .schedules
-            .record_skipped(name, skipped, &reason);
-        return Ok(Reply::Done);
+        RunPlan::Refuse(reason) => return Ok(spare(context.state, schedule, due, reason)),
     }
     match filled {
         Ok(filled) => submit(context, schedule, &key, due, filled, false).or_else(|refusal| {
@@ -101,6 +91,17 @@ pub(super) fn fire(
             reason.clone(),
         )),
     }
+}
+
+/// Lists a time as skipped, because its run would append rows twice.
+fn spare(state: &mut State, schedule: &Schedule, due: Due, reason: &str) -> Reply {
+    let name = &schedule.spec.name;
+    if schedule.memory.outcomes.get(due.at_ms).is_none() {
+        memory::note_outcome(state, name, due, Outcome::Unknown);
+    }
+    let skipped = summarize([due.at_ms].into_iter());
+    state.schedules.record_skipped(name, skipped, reason);
+    Reply::Done
 }
 
 /// Starts a run that uses up no due time. A refusal goes to the caller, and is not recorded.
@@ -126,7 +127,9 @@ pub(super) fn run_by_hand(
         .runs
         .iter()
         .filter_map(|run| context.state.job(run.job?));
-    if let Some(continued) = listed.find(|job| job.retry_key.as_deref() == Some(key)) {
+    if context.state.level >= Level::V0_7
+        && let Some(continued) = listed.find(|job| job.retry_key.as_deref() == Some(key))
+    {
         return Ok(Reply::Job {
             job: continued.id,
             created: false,
@@ -139,13 +142,25 @@ pub(super) fn run_by_hand(
     act_as_owner(context, schedule);
     match plan_run(context.state, schedule, due.at_ms, Starter::User) {
         RunPlan::NewJob => submit(context, schedule, key, due, filled, true),
-        RunPlan::Continue(job) => continue_job(context, key, job),
+        RunPlan::Continue(job) => continue_job(context, schedule, key, job),
         RunPlan::Refuse(reason) => Err(conflict(schedule, reason.to_owned())),
     }
 }
 
-fn continue_job(context: &mut Context<'_>, key: &str, job: JobId) -> Result<Reply, Rejection> {
-    retry_job::apply(context, key, job)?;
+fn continue_job(
+    context: &mut Context<'_>,
+    schedule: &Schedule,
+    key: &str,
+    job: JobId,
+) -> Result<Reply, Rejection> {
+    let retried = retry_job::apply(context, key, job);
+    if let Err(Rejection::NotRetryable { .. }) = retried {
+        return Err(conflict(
+            schedule,
+            format!("{job} cannot be continued, and {CANNOT_TELL}"),
+        ));
+    }
+    retried?;
     Ok(Reply::Job {
         job,
         created: false,
