@@ -142,7 +142,9 @@ pub async fn schedule(site: &Site, name: &str) -> Result<Page, Failure> {
             @if !schedule.owner.is_empty() { dt { "Owner" } dd { (text(&schedule.owner)) } }
             @if !schedule.gaps.is_empty() {
                 dt { "Gaps" } dd {
-                    @for gap in &schedule.gaps { div { (text(&view::describe_gap(&schedule, gap))) } }
+                    @for gap in &schedule.gaps {
+                        div { (text(&view::describe_gap(&schedule, gap))) }
+                    }
                 }
             }
             @if !times.is_empty() {

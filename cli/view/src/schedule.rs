@@ -231,7 +231,7 @@ fn gaps_in_short(view: &ScheduleReport) -> Option<String> {
     Some(match &first.refusal {
         Some(refusal) => format!("{times}: {refusal}"),
         None => format!(
-            "{times}: `vivat schedule run {name} --due {due}` repeats it, or drops it with --dismiss"
+            "{times}: `vivat schedule run {name} --due {due}` repeats it; --dismiss drops it"
         ),
     })
 }

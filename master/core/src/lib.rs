@@ -8,6 +8,7 @@
 
 pub mod age;
 pub mod apply;
+pub mod blocked_runs;
 pub mod command;
 pub mod drain;
 pub mod duties;

@@ -32,7 +32,6 @@ use crate::state::{
     Active, Dataset, DatasetOutput, Job, JobEnd, KeptTasks, Life, LogRow, Occasion, Round, State,
     StoredBroadcast,
 };
-use crate::view::with_doubt;
 
 /// How the attempts that a worker runs differ from those granted to it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -178,8 +177,8 @@ fn notify_work(state: &State, job: &Job, attempt: AttemptId) -> Option<Assignmen
             (reason, state.now_ms)
         }
         Life::Ended(ended) => match &ended.end {
-            JobEnd::Failed(failure) => (with_doubt(failure.describe(job.id), job), ended.at_ms),
-            JobEnd::Succeeded | JobEnd::Cancelled => (with_doubt(String::new(), job), ended.at_ms),
+            JobEnd::Failed(failure) => (job.with_doubt(failure.describe(job.id)), ended.at_ms),
+            JobEnd::Succeeded | JobEnd::Cancelled => (job.with_doubt(String::new()), ended.at_ms),
         },
     };
     let event = JobEvent {

@@ -1,10 +1,11 @@
 //! Gaps of schedules, and repeats that append nothing twice (S28).
 
 use vivat_core::LivenessView;
+use vivat_core::blocked_runs::Waits;
 use vivat_core::command::{Command, ScheduleCommand};
 use vivat_core::duties::{Retention, forgettable};
 use vivat_core::limits::BLOCKED_AFTER_MS;
-use vivat_core::schedules::{ClusterTime, Syntax, Waits, meant_time, recent_window, run_remarks};
+use vivat_core::schedules::{ClusterTime, Syntax, meant_time, recent_window, run_remarks};
 use vivat_core::view;
 use vivat_shared::details::ScheduleAlert;
 use vivat_shared::ids::JobId;

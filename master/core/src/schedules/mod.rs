@@ -5,23 +5,19 @@
 
 mod placeholders;
 mod repeats;
-mod waits;
 
 use vivat_shared::schedule::{Missed, SkippedTimes};
 
 pub(crate) use self::placeholders::named_ends;
-pub use self::placeholders::{Piece, Syntax, WindowEnd, pieces};
+pub use self::placeholders::{Piece, WindowEnd, pieces};
 pub(crate) use self::repeats::{
     CANNOT_TELL, RunPlan, Starter, appends, keeps_job, outcome_of, plan_run, retry_problem,
 };
 pub use self::repeats::{meant_time, run_remarks};
-pub use self::waits::Waits;
 use crate::command::{Advance, Due, FilledJob, Rejection, ScheduleCommand};
 use crate::limits::{SKIPPED_COUNTED_MAX, SKIPPED_LISTED_MAX};
+pub use crate::state::{PAUSED_BY_HAND, Syntax};
 use crate::state::{Schedule, Schedules};
-
-/// Ends the reason of a pause that a person has asked for. Release 0.6.0 has stored only that text.
-pub const PAUSED_BY_HAND: &str = " has paused it";
 
 /// The due times of a schedule, in milliseconds since 1970.
 pub trait Calendar {

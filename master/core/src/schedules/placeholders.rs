@@ -1,34 +1,9 @@
 //! Finds the placeholders `{due}` and `{previous}` in the texts of a job.
 
-use serde::{Deserialize, Serialize};
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 
-use crate::level::Level;
-
-/// How the cron line and the placeholders of a schedule are read. A schedule keeps the syntax with
-/// which it was put.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub enum Syntax {
-    /// As release 0.6.0 reads them.
-    #[default]
-    V0_6,
-    /// Steps mean what they mean in Kubernetes. `${due}` stays for the shell, `{{due}}` is `{due}`
-    /// itself, and a `+` is encoded in the query of a URL.
-    V0_7,
-}
-
-impl Syntax {
-    /// Returns the syntax of a schedule that is put at this level.
-    #[must_use]
-    pub fn at(level: Level) -> Self {
-        if level < Level::V0_7 {
-            Self::V0_6
-        } else {
-            Self::V0_7
-        }
-    }
-}
+use crate::state::Syntax;
 
 /// Which end of a run's window a placeholder names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use vivat_shared::table_output::TableOutput;
 
 use crate::state::{Job, JobEnd, Life, Outcome, Schedule, State};
 
-pub(crate) const CANNOT_TELL: &str = "the masters cannot tell whether a run has added the rows of this time: \
-    look at the table; `--dismiss` then takes the time off the list";
+pub(crate) const CANNOT_TELL: &str = "the masters cannot tell whether a run has added the rows of \
+    this time: look at the table; `--dismiss` then takes the time off the list";
 const HAS_SUCCEEDED: &str =
     "it has already succeeded for this time, and running it would add its rows again";
 const HAS_LEFT_OUT: &str = "its run has added the rows of all inputs that it has not left out, and \

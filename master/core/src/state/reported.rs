@@ -5,14 +5,14 @@
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{Counters, counters};
-use vivat_shared::compat::{self, Figures};
-use vivat_shared::details::{Detail, Details, KeyedRequest, Scope};
+use vivat_shared::compat::{self, Figures, MAY_BE_VISIBLE};
+use vivat_shared::details::{Detail, Details, KeyedRequest, Scope, StoreGivenUp};
 use vivat_shared::ids::{JobId, TaskKind};
 use vivat_shared::job::StepKind;
 use vivat_shared::limits::{COUNTERS_MAX, NAME_BYTES_MAX};
 use vivat_shared::run_time::RunReport;
 
-use super::{FinishedStage, Job, State};
+use super::{FinishedStage, Job, Life, State};
 use crate::level::Level;
 
 /// What a job keeps beside its counters. It stays empty below `Level::V0_5`.
@@ -136,6 +136,23 @@ impl Job {
         let mut all = self.reported.details();
         all.merge(&compat::details_from_counters(&self.counters));
         all
+    }
+
+    /// Adds to the reason of its end that its output may be visible, if that is so.
+    pub(crate) fn with_doubt(&self, reason: String) -> String {
+        let Life::Ended(ended) = &self.life else {
+            return reason;
+        };
+        let Some(attempt) = ended.unsettled_commit else {
+            return reason;
+        };
+        let fate = if self.reported.failure.get::<StoreGivenUp>().is_some() {
+            "got no answer"
+        } else {
+            "was lost while it committed"
+        };
+        let separator = if reason.is_empty() { "" } else { "; " };
+        format!("{reason}{separator}{MAY_BE_VISIBLE}: {attempt} {fate}")
     }
 
     /// Returns the hash of what the user asked for under its key.

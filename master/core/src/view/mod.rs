@@ -16,8 +16,6 @@ mod worker_queues;
 
 use vivat_shared::cause::JobFailure;
 use vivat_shared::compat;
-use vivat_shared::compat::MAY_BE_VISIBLE;
-use vivat_shared::details::StoreGivenUp;
 use vivat_shared::ids::JobId;
 use vivat_shared::submission::Submission;
 use vivat_shared::view::{
@@ -157,11 +155,11 @@ fn reason(
     let step = step.and_then(|attempt| job.spec.steps.get(usize::from(attempt.task.round.step)));
     let program = step.map(|step| step.program.as_str());
     match (failure, job.state()) {
-        (Some(failure), _) => with_doubt(failure.describe_for(job.id, program), job),
+        (Some(failure), _) => job.with_doubt(failure.describe_for(job.id, program)),
         (None, JobState::Queued | JobState::Running) => wait_reason(state, job.id, liveness)
             .map_or_else(String::new, |reason| reason.word().to_owned()),
         (None, JobState::Succeeded | JobState::Failed | JobState::Cancelled) => {
-            with_doubt(String::new(), job)
+            job.with_doubt(String::new())
         }
     }
 }
@@ -169,23 +167,6 @@ fn reason(
 fn submitted_by(state: &State, job: JobId) -> &str {
     let typed = state.submission(job);
     typed.map_or("", |typed| &typed.submitted_by)
-}
-
-/// Adds to the reason of a job's end that its output may be visible, if that is so.
-pub(crate) fn with_doubt(reason: String, job: &Job) -> String {
-    let Life::Ended(ended) = &job.life else {
-        return reason;
-    };
-    let Some(attempt) = ended.unsettled_commit else {
-        return reason;
-    };
-    let fate = if job.reported.failure.get::<StoreGivenUp>().is_some() {
-        "got no answer"
-    } else {
-        "was lost while it committed"
-    };
-    let separator = if reason.is_empty() { "" } else { "; " };
-    format!("{reason}{separator}{MAY_BE_VISIBLE}: {attempt} {fate}")
 }
 
 /// How far a job has come.

@@ -4,7 +4,6 @@ use vivat_shared::identity::Name;
 use vivat_shared::schedule::{Gap, OVERDUE_AFTER_MS, RunState, ScheduleReport, ScheduleView};
 use vivat_shared::view::JobState;
 
-use super::with_doubt;
 use crate::schedules::{ClusterTime, RunPlan, Starter, named_ends, plan_run, window_appender};
 use crate::state::{Outcome, RunCounts, Schedule, State, TimeRange};
 
@@ -40,7 +39,7 @@ pub fn schedule(state: &State, schedule: &Schedule, now: ClusterTime) -> Schedul
             run.state = RunState::Queued;
         }
         if let Some(job) = job {
-            run.reason = with_doubt(std::mem::take(&mut run.reason), job);
+            run.reason = job.with_doubt(std::mem::take(&mut run.reason));
         }
     }
     let spec = &schedule.spec;

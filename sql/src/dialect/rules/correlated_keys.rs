@@ -136,7 +136,7 @@ fn rename_keys(
     })
 }
 
-/// Adds the keys to the columns of a join, which DataFusion does not. Appends their names to `keys`.
+/// Adds the keys to the columns of a join, which DataFusion does not, and their names to `keys`.
 ///
 /// It stops where a further column would change the rows, as at `distinct` or a total.
 fn select_keys(plan: LogicalPlan, keys: &mut Vec<String>) -> Rewritten<LogicalPlan> {

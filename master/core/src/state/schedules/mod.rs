@@ -2,6 +2,9 @@
 //!
 //! Nothing here reads a cron line or knows a zone. Due times enter as numbers.
 
+mod memory;
+mod outcomes;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -14,10 +17,14 @@ use vivat_shared::schedule::{
     OVERDUE_AFTER_MS, Run, RunState, ScheduleSpec, SkippedTimes, Trigger,
 };
 
-use super::outcomes::Outcomes;
+pub(crate) use self::memory::Memory;
+pub use self::memory::Syntax;
+pub(crate) use self::outcomes::{Outcome, TimeRange};
 use crate::command::{Due, Rejection, not_yours};
 use crate::limits::{RUNS_KEPT_MAX, SKIPPED_LISTED_MAX};
-use crate::schedules::{PAUSED_BY_HAND, Syntax};
+
+/// Ends the reason of a pause that a person has asked for. Release 0.6.0 has stored only that text.
+pub const PAUSED_BY_HAND: &str = " has paused it";
 
 /// A success of the schedule that this one follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,19 +58,6 @@ pub(crate) struct JobOrigin {
     pub(crate) schedule: String,
     pub(crate) due: Due,
     pub(crate) is_refused: bool,
-}
-
-/// What a schedule has from level 6 on.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct Memory {
-    pub(crate) syntax: Syntax,
-    pub(crate) outcomes: Outcomes,
-    /// The stores that have answered its runs, the latest first.
-    pub(crate) stores: Vec<String>,
-    /// Why its active run needs a person.
-    pub(crate) blocked_by: Option<String>,
-    /// The last job that a user has started for no due time. Its failure is no gap.
-    pub(crate) trial: Option<JobId>,
 }
 
 /// One schedule.
