@@ -42,7 +42,7 @@ pub const DETAILS: Target = Target::new("error_details", details, detail_values)
 type Check = fn(&[u8]);
 
 /// First the messages with a domain type, then those that are read field by field.
-const CHECKS: [Check; 190] = [
+const CHECKS: [Check; 192] = [
     |bytes| both::<v1::JobSpec, JobSpec>(bytes),
     |bytes| both::<v1::Job, JobView>(bytes),
     |bytes| both::<v1::JobFailure, JobFailure>(bytes),
