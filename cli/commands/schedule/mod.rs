@@ -140,7 +140,7 @@ async fn show(app: &App, client: &LeaderClient, args: ShowArgs) -> Result<(), Fa
         Print::Json | Print::Ndjson | Print::Name => {}
     }
     for line in view::problems(&schedule).iter().chain(&schedule.warnings) {
-        app.footnote(&shown(line).to_string());
+        app.footnote(&shown(line));
     }
     Ok(())
 }
@@ -203,7 +203,7 @@ async fn run(app: &App, client: &LeaderClient, args: RunArgs) -> Result<(), Fail
     }
     let started = client.schedules().start(name, due_ms, &once_key()).await?;
     for remark in &started.remarks {
-        app.note(&shown(remark).to_string());
+        app.note(&shown(remark));
     }
     let job = started.job;
     if !args.wait || !app.print.is_json() {

@@ -299,7 +299,7 @@ mod tests {
     fn no_gap_is_forgotten_for_lack_of_room() {
         let mut outcomes = Outcomes::default();
         for number in 1..=1_000 {
-            let end = [Outcome::Succeeded, Outcome::Failed][number as usize % 2];
+            let end = [Outcome::Succeeded, Outcome::Failed][usize::from(number % 2 == 1)];
             outcomes.add(due(number), end);
         }
         assert_eq!(outcomes.ranges.len(), 2 * OUTCOME_RANGES_MAX);
