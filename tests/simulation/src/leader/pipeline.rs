@@ -29,7 +29,7 @@ use crate::world::World;
 const NAMES: [&str; 2] = ["load", "book"];
 /// The numbers of their jobs begin here.
 const FIRST_NUMBER: usize = 200;
-const TIMEOUT_MS: u64 = 4_000;
+const TIMEOUT_MS: u64 = 9_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Advice {
@@ -65,6 +65,7 @@ fn job(position: usize, appends: bool) -> JobSpec {
     let mut job = jobs::scheduled(FIRST_NUMBER + position);
     NAMES[position].clone_into(&mut job.name);
     job.overwrite = false;
+    job.priority = 80;
     job.timeout_ms = Some(TIMEOUT_MS);
     let mut parameters = vec![(WINDOW, "{previous} {due}"), (USES_STORE, "")];
     if appends {
@@ -119,13 +120,13 @@ pub(super) fn operate(world: &mut World, at: MasterAt) {
 
     let key = format!("operator-{now_ms}");
     let command = match (
-        dice.below(40),
+        dice.below(120),
         advice.iter().nth(dice.index(advice.len().max(1))),
     ) {
         (0, _) if let Some(&job) = running.first() => Command::CancelJob { job },
-        (1..=3, _) => return world.outside.is_store_away = false,
-        (4..=9, Some(&Advice::Retry(job))) => Command::RetryJob { key, job },
-        (4..=9, Some(&Advice::Repeat(name, due_ms))) => repeat(state, name, due_ms, key),
+        (1..=4, _) => return world.outside.is_store_away = false,
+        (5..=30, Some(&Advice::Retry(job))) => Command::RetryJob { key, job },
+        (5..=30, Some(&Advice::Repeat(name, due_ms))) => repeat(state, name, due_ms, key),
         _ => return,
     };
     world.env.note(Fact::OperatorActed);
