@@ -186,11 +186,11 @@ pub fn check_end(world: &mut World) {
                 .into_iter()
                 .flat_map(|report| report.gaps),
         );
-        let spec = state
-            .schedules()
-            .get(name)
-            .map(|schedule| &schedule.spec.job);
-        if !spec.is_some_and(|job| jobs::has(job, APPENDS)) {
+        let Some(schedule) = state.schedules().get(name) else {
+            continue;
+        };
+        // A run can end between two runs of the follower, whose times then still wait.
+        if !jobs::has(&schedule.spec.job, APPENDS) || schedule.pending_ms().is_some() {
             continue;
         }
         let windows = world.pipeline.windows.iter();
