@@ -201,7 +201,9 @@ pub fn last_run(view: &ScheduleView) -> Option<&Run> {
 /// Says what needs attention, and what to do, in a line for each thing.
 pub fn problems(view: &ScheduleReport) -> Vec<String> {
     let mut problems = Vec::new();
-    if let Some(reason) = view.pause_reason.as_ref().filter(|_| view.is_stopped) {
+    if view.is_stopped
+        && let Some(reason) = &view.pause_reason
+    {
         let name = &view.name;
         problems.push(format!(
             "the cluster has paused it: {reason}; once that is mended, `vivat schedule resume \
@@ -214,7 +216,9 @@ pub fn problems(view: &ScheduleReport) -> Vec<String> {
         let reason = reason(view).unwrap_or_default();
         problems.push(format!("its run is overdue: {reason}"));
     }
-    problems.extend(last_failure(view).filter(|_| view.pause_reason.is_none()));
+    if view.pause_reason.is_none() {
+        problems.extend(last_failure(view));
+    }
     problems.extend(gaps_in_short(view));
     problems
 }
@@ -279,11 +283,8 @@ pub fn describe(view: &ScheduleView, run: &Run) -> String {
 /// Returns what there is to say about a run, beside its state.
 pub fn remark(view: &ScheduleView, run: &Run) -> String {
     let mut parts = Vec::new();
-    if let Some(&first) = run
-        .skipped
-        .first_ms
-        .first()
-        .filter(|_| run.skipped.count > 1)
+    if run.skipped.count > 1
+        && let Some(&first) = run.skipped.first_ms.first()
     {
         let count = skipped_count(&run.skipped);
         parts.push(format!("{count} since {}", local_time(view, first)));

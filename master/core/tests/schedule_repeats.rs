@@ -4,7 +4,7 @@ use vivat_core::LivenessView;
 use vivat_core::blocked_runs::Waits;
 use vivat_core::command::{Command, ScheduleCommand};
 use vivat_core::duties::{Retention, forgettable};
-use vivat_core::limits::BLOCKED_AFTER_MS;
+use vivat_core::limits::{BLOCKED_AFTER_MS, QUEUED_RUNS_MAX};
 use vivat_core::schedules::{ClusterTime, Syntax, meant_time, recent_window, run_remarks};
 use vivat_core::view;
 use vivat_shared::details::ScheduleAlert;
@@ -255,6 +255,27 @@ fn time_within_a_gap_is_taken_for_a_mistake_and_a_follower_skips_no_time_silentl
     runner.succeed("job-3", 1);
     runner.check("resume b 25", "done");
     assert_eq!(gaps(&runner, "b"), "10-20");
+}
+
+#[test]
+fn time_that_waits_in_a_follower_becomes_a_gap_if_a_put_drops_it() {
+    let mut runner = cluster(&["a", "b after=a append={due}", "c"]);
+    runner.check("wake a 10", "job-1, created");
+    runner.succeed("job-1", 1);
+    runner.check("put-schedule b after=c append={due} now=15", "done");
+    assert_eq!(gaps(&runner, "b"), "0-10");
+}
+
+#[test]
+fn time_that_finds_no_room_in_a_follower_becomes_a_gap() {
+    let mut runner = cluster(&["a", "b after=a append={due}"]);
+    for number in 1..=QUEUED_RUNS_MAX + 2 {
+        let job = format!("job-{number}");
+        runner.check(&format!("wake a {}", number * 10), &job);
+        runner.succeed(&job, 1);
+        runner.run(&format!("forget {job}"));
+    }
+    assert_eq!(gaps(&runner, "b"), "0-20");
 }
 
 #[test]

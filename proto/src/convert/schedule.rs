@@ -123,13 +123,18 @@ impl From<ScheduleReport> for v1::Schedule {
 impl TryFrom<v1::Schedule> for ScheduleReport {
     type Error = WireError;
 
-    fn try_from(wire: v1::Schedule) -> Result<Self, WireError> {
-        let mut report = Self::new(wire.clone().try_into()?);
-        report.gaps = wire.gaps.into_iter().map(Into::into).collect();
-        report.is_stopped = wire.is_stopped;
-        report.blocked_by = wire.blocked_by;
-        report.covers_skipped = wire.covers_skipped;
-        report.warnings = wire.warnings;
+    fn try_from(mut wire: v1::Schedule) -> Result<Self, WireError> {
+        let gaps = std::mem::take(&mut wire.gaps);
+        let warnings = std::mem::take(&mut wire.warnings);
+        let blocked_by = wire.blocked_by.take();
+        let (is_stopped, covers_skipped) = (wire.is_stopped, wire.covers_skipped);
+
+        let mut report = Self::new(wire.try_into()?);
+        report.gaps = gaps.into_iter().map(Into::into).collect();
+        report.is_stopped = is_stopped;
+        report.blocked_by = blocked_by;
+        report.covers_skipped = covers_skipped;
+        report.warnings = warnings;
         Ok(report)
     }
 }

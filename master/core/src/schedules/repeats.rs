@@ -172,14 +172,9 @@ pub fn run_remarks(state: &State, schedule: &Schedule, at_ms: u64) -> Vec<String
 
 /// Returns true if a schedule's message names an ended job, or a repeat would continue it.
 pub(crate) fn keeps_job(state: &State, job: JobId) -> bool {
-    let schedules = &state.schedules;
-    let origin = schedules.origins.get(&job);
-    origin.is_some_and(|origin| {
-        schedules.get(&origin.schedule).is_some_and(|schedule| {
-            schedule
-                .last_failure()
-                .is_some_and(|run| run.job == Some(job))
-                || schedule.memory.outcomes.get(origin.due.at_ms) == Some(Outcome::Unsettled(job))
-        })
-    })
+    let Some((schedule, origin)) = state.schedules.find_by_job(job) else {
+        return false;
+    };
+    let is_named = schedule.last_failure().and_then(|run| run.job) == Some(job);
+    is_named || schedule.memory.outcomes.get(origin.due.at_ms) == Some(Outcome::Unsettled(job))
 }

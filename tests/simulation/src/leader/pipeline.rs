@@ -189,8 +189,7 @@ pub fn check_end(world: &mut World) {
         let Some(schedule) = state.schedules().get(name) else {
             continue;
         };
-        // A run can end between two runs of the follower, whose times then still wait.
-        if !jobs::has(&schedule.spec.job, APPENDS) || schedule.pending_ms().is_some() {
+        if !jobs::has(&schedule.spec.job, APPENDS) {
             continue;
         }
         let windows = world.pipeline.windows.iter();
@@ -198,7 +197,9 @@ pub fn check_end(world: &mut World) {
             .filter(|(table, _)| table == name)
             .map(|(_, window)| window.clone());
         let listed = gaps.iter().map(|gap| gap.window_start_ms..gap.last_ms);
-        let known = Vec::from_iter(own.chain(listed));
+        // A run can end between two runs of the follower, whose times then still wait.
+        let waiting = schedule.queued().map(|due| due.previous_ms..due.at_ms);
+        let known = Vec::from_iter(own.chain(listed).chain(waiting));
         let times = std::iter::successors(Some(first_ms), |time_ms| Some(time_ms + PERIOD_MS));
         let mut times = times.take_while(|time_ms| *time_ms <= first.last_due_ms);
         let lost =

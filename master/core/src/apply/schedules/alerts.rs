@@ -55,10 +55,10 @@ pub(super) fn note_blocked(
 }
 
 fn notify(context: &mut Context<'_>, schedule: &Schedule, state: &str, reason: &str) {
-    let mut spec = schedule.spec.job.clone();
-    if context.state.level < Level::V0_7 || spec.notify.is_none() {
+    if context.state.level < Level::V0_7 || schedule.spec.job.notify.is_none() {
         return;
     }
+    let mut spec = schedule.spec.job.clone();
     // A missing secret may be the reason, and must not hold up the alert too.
     let mut workers = context.state.workers();
     if !workers.any(|worker| worker.secrets().covers(&spec, schedule.owner())) {

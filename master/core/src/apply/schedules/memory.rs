@@ -9,7 +9,7 @@ use vivat_shared::schedule::{Run, RunState};
 use crate::command::Due;
 use crate::level::Level;
 use crate::limits::{KNOWN_STORES_MAX, RUNS_KEPT_MAX};
-use crate::schedules::{appends, outcome_of};
+use crate::schedules::{appends, outcome_of, summarize};
 use crate::state::{Outcome, Schedule, State};
 
 /// Records the outcome of a run that has no job.
@@ -20,25 +20,30 @@ pub(super) fn note_outcome(state: &mut State, name: &str, due: Due, outcome: Out
     }
 }
 
-/// Makes gaps of the times that a follower skips in a pause. No later window has them.
-pub(super) fn note_skipped_queue(state: &mut State, schedule: &Schedule) {
-    let outcomes = &schedule.memory.outcomes;
-    for queued in &schedule.queue {
-        let may_have_run = queued.due.at_ms <= outcomes.forgotten_until_ms;
-        if outcomes.get(queued.due.at_ms).is_none() {
-            let outcome = if may_have_run {
-                Outcome::Unknown
-            } else {
-                Outcome::Failed
-            };
-            note_outcome(state, &schedule.spec.name, queued.due, outcome);
+/// Skips the oldest times that wait in a follower, until `kept` are left. Each becomes a gap,
+/// because no later window has it.
+pub(super) fn skip_queued(state: &mut State, name: &str, kept: usize, reason: &str) {
+    let has_memory = state.level >= Level::V0_7;
+    let skipped = state.schedules.update(name, |follower| {
+        let excess = follower.queue.len().saturating_sub(kept);
+        let times = Vec::from_iter(follower.queue.drain(..excess).map(|queued| queued.due));
+        if has_memory {
+            for due in &times {
+                follower.memory.outcomes.add_skipped(*due);
+            }
         }
-    }
+        summarize(times.iter().map(|due| due.at_ms))
+    });
+    let skipped = skipped.unwrap_or_default();
+    state.schedules.record_skipped(name, skipped, reason);
 }
 
 /// Records what the job of a run has done, when it has ended.
 pub(super) fn note_job(state: &mut State, name: &str, due: Due, id: JobId) {
-    let Some(job) = state.job(id).filter(|_| state.level >= Level::V0_7) else {
+    if state.level < Level::V0_7 {
+        return;
+    }
+    let Some(job) = state.job(id) else {
         return;
     };
     let Some(outcome) = outcome_of(job) else {

@@ -15,8 +15,8 @@ use super::Context;
 use super::effects::owe;
 use crate::command::{Advance, Event, Rejection, Reply, ScheduleCommand};
 use crate::level::Level;
-use crate::schedules::{PAUSED_BY_HAND, summarize};
-use crate::state::{Admission, Schedule, Schedules, State};
+use crate::schedules::PAUSED_BY_HAND;
+use crate::state::{Admission, Schedule, State};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -153,13 +153,7 @@ fn resume(state: &mut State, schedule: &Schedule, advance: &Advance) -> Result<R
     check_not_revoked(state, schedule)?;
     check_advance(schedule, advance)?;
 
-    memory::note_skipped_queue(state, schedule);
-    skip(
-        &mut state.schedules,
-        schedule,
-        advance,
-        "the schedule was paused",
-    );
+    skip(state, schedule, advance, "the schedule was paused");
     state
         .schedules
         .update(&schedule.spec.name, |schedule| schedule.pause_reason = None);
@@ -184,18 +178,20 @@ fn check_advance(schedule: &Schedule, advance: &Advance) -> Result<(), Rejection
 }
 
 /// Skips the due times that wait.
-fn skip(schedules: &mut Schedules, schedule: &Schedule, advance: &Advance, reason: &str) {
+fn skip(state: &mut State, schedule: &Schedule, advance: &Advance, reason: &str) {
     let name = &schedule.spec.name;
-    let skipped = schedules.update(name, |schedule| {
+    let schedules = &mut state.schedules;
+    schedules.update(name, |schedule| {
         schedule.next_due_ms = advance.next_due_ms;
         schedule.chosen_at_ms = advance.chosen_at_ms;
-        if schedule.follows().is_some() {
-            return summarize(schedule.queue.drain(..).map(|queued| queued.due.at_ms));
-        }
-        schedule.last_due_ms = schedule.last_due_ms.max(advance.skipped.last_ms);
-        advance.skipped.clone()
     });
-    schedules.record_skipped(name, skipped.unwrap_or_default(), reason);
+    if schedule.follows().is_some() {
+        return memory::skip_queued(state, name, 0, reason);
+    }
+    schedules.update(name, |schedule| {
+        schedule.last_due_ms = schedule.last_due_ms.max(advance.skipped.last_ms);
+    });
+    schedules.record_skipped(name, advance.skipped.clone(), reason);
 }
 
 fn remove(context: &mut Context<'_>, schedule: &Schedule) -> Result<Reply, Rejection> {

@@ -55,12 +55,7 @@ pub(super) fn apply(
         state.schedules.insert(Arc::clone(&former));
     }
     if has_new_times {
-        skip(
-            &mut state.schedules,
-            &former,
-            advance,
-            "the schedule got other times",
-        );
+        skip(state, &former, advance, "the schedule got other times");
     } else {
         state
             .schedules

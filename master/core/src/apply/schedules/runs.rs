@@ -59,7 +59,16 @@ pub(super) fn fire(
         advance.skipped.clone(),
         "a later time was due before it could start",
     );
+    Ok(start(context, schedule, due, filled))
+}
 
+/// Starts the run of a due time, or records why it has none.
+fn start(
+    context: &mut Context<'_>,
+    schedule: &Schedule,
+    due: Due,
+    filled: &Result<Box<FilledJob>, String>,
+) -> Reply {
     act_as_owner(context, schedule);
     let key = free_key(context.state, schedule);
     match plan_run(context.state, schedule, due.at_ms, Starter::Trigger) {
@@ -67,29 +76,17 @@ pub(super) fn fire(
         RunPlan::Continue(job) => {
             let retries = context.state.job(job).map_or(0, |job| job.retries);
             let continued = continue_job(context, schedule, &format!("{key}-{retries}"), job);
-            return Ok(
-                continued.unwrap_or_else(|_| spare(context.state, schedule, due, CANNOT_TELL))
-            );
+            return continued.unwrap_or_else(|_| spare(context.state, schedule, due, CANNOT_TELL));
         }
-        RunPlan::Refuse(reason) => return Ok(spare(context.state, schedule, due, reason)),
+        RunPlan::Refuse(reason) => return spare(context.state, schedule, due, reason),
     }
     match filled {
-        Ok(filled) => submit(context, schedule, &key, due, filled, false).or_else(|refusal| {
-            Ok(refuse(
-                context,
-                schedule,
-                due,
-                &filled.spec,
-                refusal.to_string(),
-            ))
-        }),
-        Err(reason) => Ok(refuse(
-            context,
-            schedule,
-            due,
-            &schedule.spec.job,
-            reason.clone(),
-        )),
+        Ok(filled) => {
+            submit(context, schedule, &key, due, filled, false).unwrap_or_else(|refusal| {
+                refuse(context, schedule, due, &filled.spec, refusal.to_string())
+            })
+        }
+        Err(reason) => refuse(context, schedule, due, &schedule.spec.job, reason.clone()),
     }
 }
 
@@ -329,11 +326,10 @@ fn new_run(due: Due, job: Option<JobId>, state: RunState, reason: String) -> Run
 
 /// Returns the schedule of a job. Its name may have gone to somebody else since.
 fn find_schedule(state: &State, job: JobId) -> Option<(&Schedule, JobOrigin)> {
-    let origin = state.schedules.origins.get(&job)?;
-    let schedule = state.schedules.get(&origin.schedule)?;
+    let (schedule, origin) = state.schedules.find_by_job(job)?;
     let is_its_own = schedule.active.is_some_and(|active| active.job == job)
         || schedule.owner() == state.job(job)?.owner.as_ref();
-    is_its_own.then(|| (schedule.as_ref(), origin.clone()))
+    is_its_own.then(|| (schedule, origin.clone()))
 }
 
 /// Makes a job the active run of its schedule.
@@ -413,20 +409,8 @@ pub(in crate::apply) fn note_end(state: &mut State, job: JobId, end: &JobEnd) {
         since_ms: state.now_ms,
     };
     for name in schedules.followers(&origin.schedule) {
-        let dropped = schedules.update(&name, |follower| {
-            follower.queue.push_back(queued);
-            let excess = follower.queue.len().saturating_sub(QUEUED_RUNS_MAX);
-            summarize(
-                follower
-                    .queue
-                    .drain(..excess)
-                    .map(|oldest| oldest.due.at_ms),
-            )
-        });
-        schedules.record_skipped(
-            &name,
-            dropped.unwrap_or_default(),
-            "too many runs were waiting",
-        );
+        let schedules = &mut state.schedules;
+        schedules.update(&name, |follower| follower.queue.push_back(queued));
+        memory::skip_queued(state, &name, QUEUED_RUNS_MAX, "too many runs were waiting");
     }
 }

@@ -155,6 +155,11 @@ impl Schedule {
             .or_else(|| Some(self.queue.front()?.due.at_ms))
     }
 
+    /// Returns the times that wait in a follower, the oldest first.
+    pub fn queued(&self) -> impl Iterator<Item = Due> {
+        self.queue.iter().map(|queued| queued.due)
+    }
+
     /// Returns the time from which the pending run may start.
     pub(crate) fn ready_at_ms(&self) -> Option<u64> {
         let pending_ms = self.pending_ms()?;
@@ -439,9 +444,14 @@ impl Schedules {
 
     /// Returns true if a store has answered an earlier run of the schedule of this job.
     pub(crate) fn knows_store(&self, job: JobId, store: &str) -> bool {
-        let origin = self.origins.get(&job);
-        let schedule = origin.and_then(|origin| self.get(&origin.schedule));
-        schedule.is_some_and(|schedule| schedule.memory.stores.iter().any(|known| known == store))
+        self.find_by_job(job)
+            .is_some_and(|(schedule, _)| schedule.memory.stores.iter().any(|known| known == store))
+    }
+
+    /// Returns which run a job is, and the schedule that has that name now.
+    pub(crate) fn find_by_job(&self, job: JobId) -> Option<(&Schedule, &JobOrigin)> {
+        let origin = self.origins.get(&job)?;
+        Some((self.get(&origin.schedule)?, origin))
     }
 
     /// Counts and lists a run, or gives a listed one its new state.

@@ -125,12 +125,12 @@ impl Outcomes {
 
     /// Returns the open time whose window has another time, one that has never run.
     pub(crate) fn open_time_around(&self, at_ms: u64) -> Option<u64> {
-        let is_around =
-            |range: &&TimeRange| (range.first.previous_ms + 1..range.last_ms).contains(&at_ms);
+        if self.get(at_ms).is_some() {
+            return None;
+        }
         let range = self
             .open()
-            .find(is_around)
-            .filter(|_| self.get(at_ms).is_none())?;
+            .find(|range| (range.first.previous_ms + 1..range.last_ms).contains(&at_ms))?;
         let start_ms = range.first.previous_ms;
         Some(start_ms + (at_ms - start_ms).checked_next_multiple_of(range.period_ms())?)
     }
@@ -141,22 +141,30 @@ impl Outcomes {
         self.set(due, former.map_or(outcome, |former| former.then(outcome)));
     }
 
-    /// Dismisses one time, or else all that are open. Returns their number. Joined gaps go as one.
-    pub(crate) fn dismiss(&mut self, at_ms: Option<u64>) -> u64 {
-        if let Some(due) = at_ms.and_then(|at_ms| self.window(at_ms)) {
-            self.set(due, Outcome::Dismissed);
-            return 1;
+    /// Makes a gap of a time that gets no run, unless it has had one.
+    pub(crate) fn add_skipped(&mut self, due: Due) {
+        if self.get(due.at_ms).is_some() {
+            return;
         }
-        let mut count = 0;
+        if due.at_ms <= self.forgotten_until_ms {
+            self.set(due, Outcome::Unknown);
+        } else {
+            self.set(due, Outcome::Failed);
+        }
+    }
+
+    /// Dismisses one time, or else all that are open. Joined gaps go as one.
+    pub(crate) fn dismiss(&mut self, at_ms: Option<u64>) {
+        if let Some(due) = at_ms.and_then(|at_ms| self.window(at_ms)) {
+            return self.set(due, Outcome::Dismissed);
+        }
         for range in &mut self.ranges {
             let is_meant = at_ms.is_none_or(|at_ms| range.joined.is_some() && range.spans(at_ms));
             if is_meant && range.outcome.is_open() {
                 range.outcome = Outcome::Dismissed;
-                count += range.count();
             }
         }
         self.bound();
-        count
     }
 
     /// Notes that the failed times may have run since. Their jobs are unknown to a backup.
@@ -308,8 +316,9 @@ mod tests {
         assert_eq!(outcomes.get(9_990), Some(Outcome::Failed));
         outcomes.add(due(1), Outcome::Succeeded);
         assert_eq!(outcomes.get(10), Some(Outcome::Mended));
-        assert_eq!(outcomes.dismiss(Some(20)), 401);
-        assert_eq!(outcomes.dismiss(None), 99);
+        outcomes.dismiss(Some(20));
+        assert_eq!(outcomes.open().map(TimeRange::count).sum::<u64>(), 99);
+        outcomes.dismiss(None);
         assert_eq!(outcomes.open().count(), 0);
     }
 }
