@@ -184,7 +184,8 @@ impl App {
             if !self.print.is_json() {
                 let stale = vivat_view::commits::stale_ledger(job);
                 let of_source = vivat_view::details::source_warnings(job);
-                let mut removal = vivat_view::commits::removal(job);
+                let mut removal = vivat_view::commits::key_warnings(job);
+                removal.extend(vivat_view::commits::removal(job));
                 removal.extend(vivat_view::restore::remarks(job));
                 for warning in stale.into_iter().chain(of_source).chain(removal) {
                     note(&warning.text);

@@ -94,9 +94,14 @@ pub struct SqlArgs {
         value_parser = column
     )]
     pub merge_on: Vec<String>,
-    /// With --merge-on: for each key, the greatest value here wins
-    #[arg(long, value_name = "COLUMN", conflicts_with = "output_format", value_parser = column)]
-    pub newest_by: Option<String>,
+    /// With --merge-on: for each key, the greatest values here win
+    #[arg(
+        long,
+        value_name = "COLUMN,...",
+        conflicts_with = "output_format",
+        value_parser = column
+    )]
+    pub newest_by: Vec<String>,
     /// With --merge-on: a row that matches only removes its key
     #[arg(
         long,

@@ -11,7 +11,8 @@ pub(super) fn for_sql(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "params" | "side_files" | "keep_going" | "reuse" | "keep_others" => flag.hide(true),
         "skipped_max" => flag.hide_short_help(true).help(
-            "How many short rows or foreign log lines a job that removes rows accepts in its input",
+            "Pass over JSON lines that are `null`; a job that removes rows also accepts N short \
+             rows or foreign log lines",
         ),
         "output" => flag.help(
             "Folder, dataset or prefix for the parts of the result; with --output-format, a file",

@@ -33,7 +33,6 @@ use vivat_shared::limits::NAME_BYTES_MAX;
 use vivat_shared::notify::Notify;
 use vivat_shared::reading::Reading;
 use vivat_shared::submission::Submission;
-use vivat_shared::table_output::TableOutput;
 use vivat_view::failure::Failure;
 use vivat_view::quantity::{ByteSize, TimeSpan};
 use vivat_view::query;
@@ -367,13 +366,12 @@ fn check_flags(
     reading: &Reading,
     format: InputFormat,
 ) -> Result<(), Failure> {
-    let removes_rows = steps
-        .last()
-        .and_then(|step| TableOutput::from_parameters(&step.parameters))
-        .is_some_and(|table| table.removes_rows());
-    if settings.skipped_max > 0 && !removes_rows && steps.iter().all(query::is_query) {
+    let has_sql = steps
+        .iter()
+        .any(|step| step.program == vivat_shared::query::PROGRAM);
+    if settings.skipped_max > 0 && !has_sql && steps.iter().all(query::is_query) {
         return Err(Failure::usage(
-            "--skip-bad-records has no effect on a query",
+            "--skip-bad-records has no effect on a program over typed tables",
         ));
     }
     // Each table of a query takes the flags that fit its format.

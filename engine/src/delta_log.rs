@@ -128,6 +128,8 @@ pub trait DeltaLog: LogUpkeep + LogRestore {
     fn definition(&self) -> Option<TableDefinition>;
     /// Returns why the job cannot write this table.
     fn obstacle(&self, needs: Needs) -> Option<String>;
+    /// Returns why the table cannot get the new columns of this definition.
+    fn obstacle_to_columns(&self, definition: &TableDefinition) -> Option<String>;
     /// Returns the last transaction id of an application.
     fn transaction(&self, application: &str) -> io::Result<Option<i64>>;
     /// Returns what has happened after a version.

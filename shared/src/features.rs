@@ -55,10 +55,12 @@ pub enum Feature {
     Merges,
     /// It returns a Delta table to an earlier version.
     Restores,
+    /// It takes several columns for `--newest-by`.
+    NewestColumns,
 }
 
 impl Feature {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::CombinedFiles,
         Self::Tickets,
         Self::KeptTasks,
@@ -73,6 +75,7 @@ impl Feature {
         Self::Absences,
         Self::Merges,
         Self::Restores,
+        Self::NewestColumns,
     ];
 
     fn word(self) -> &'static str {
@@ -91,6 +94,7 @@ impl Feature {
             Self::Absences => "absences",
             Self::Merges => "merges",
             Self::Restores => "restores",
+            Self::NewestColumns => "newest-columns",
         }
     }
 
@@ -107,6 +111,9 @@ impl Feature {
             Self::Restores => TableOutput::from_step(step)
                 .is_some_and(|table| table.operation == Some(Operation::Restore)),
             Self::Merges => TableOutput::from_step(step).is_some_and(|table| table.merge.is_some()),
+            Self::NewestColumns => TableOutput::from_step(step)
+                .and_then(|table| table.merge?.newest_by)
+                .is_some_and(|names| names.contains(',')),
             Self::SingleWriter => {
                 step.program == query::PROGRAM
                     && step.has_stages()

@@ -48,7 +48,8 @@ impl Operation {
 pub struct MergeOptions {
     /// The columns of the key.
     pub on: Vec<String>,
-    /// Among the rows of one key, the greatest value of this column wins.
+    /// Among the rows of one key, the greatest value of this column wins. It may also be several
+    /// columns with commas between them, of which the first counts most.
     pub newest_by: Option<String>,
     /// A row of the query that matches this condition only removes its key.
     pub delete_where: Option<String>,
@@ -157,8 +158,10 @@ impl TableOutput {
             return Ok(());
         }
         let name = shown(name);
-        let detail =
-            format!("the query reads no table `{name}`: name one with --table {name}=INPUT");
+        let detail = format!(
+            "the query reads no table `{name}`: name one with --table {name}=INPUT, and write \
+             `from {name}` or `from read_csv({name}, ...)`, without quotes"
+        );
         Err((ONLY_NEW, detail))
     }
 
@@ -253,7 +256,9 @@ impl TableOutput {
     }
 }
 
-fn column_names(list: &str) -> Vec<String> {
+/// Returns the names in a list with commas.
+#[must_use]
+pub fn column_names(list: &str) -> Vec<String> {
     list.split(',')
         .map(str::trim)
         .filter(|name| !name.is_empty())

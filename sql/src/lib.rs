@@ -16,6 +16,7 @@
 //! - `choices/` chooses among equal plans, by estimates of their rows.
 //! - `tuning.rs` decides how finely a query is divided, and how it joins.
 //! - `lineage.rs` follows the columns of such a plan to their sources.
+//! - `as_written/` keeps guessed types from changing the keys and texts of a Delta table.
 //! - `removal/` finds the files that `delete`, `optimize` and `--replace-where` rewrite.
 //! - `merge/` decides which rows `--merge-on` adds, replaces and removes.
 //! - `stages/` cuts that plan, and carries batches from one stage to the next.
@@ -26,6 +27,7 @@
 //! - `stored.rs` encodes what these hand to one another.
 //! - `sink/` encodes the result.
 
+mod as_written;
 mod choices;
 mod delta;
 mod dialect;

@@ -24,7 +24,7 @@ pub(super) fn parameters(args: &SqlArgs) -> Vec<(&'static str, String)> {
             args.replace_where.clone().unwrap_or_default(),
         ),
         (MERGE_ON, args.merge_on.join(",")),
-        (NEWEST_BY, args.newest_by.clone().unwrap_or_default()),
+        (NEWEST_BY, args.newest_by.join(",")),
         (DELETE_WHERE, args.delete_where.clone().unwrap_or_default()),
         (RELOAD, args.reload.join("\n")),
     ];

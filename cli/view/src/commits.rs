@@ -1,8 +1,8 @@
 //! Makes sentences of what a job has done to its Delta table.
 
 use vivat_shared::details::{
-    AddedColumn, Details, DroppedPartitions, ExtraColumn, StaleLedger, StaleReason, TableCommit,
-    UnstoredColumn,
+    AddedColumn, Details, DroppedPartitions, ExtraColumn, JoinedKeys, StaleLedger, StaleReason,
+    TableCommit, TextKey, TextOrder, UnstoredColumn,
 };
 use vivat_shared::view::{JobState, JobView};
 
@@ -15,6 +15,7 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     if job.state == JobState::Succeeded {
         remarks.extend(column_remarks(&job.details));
         remarks.extend(merge_remarks(&job.details));
+        remarks.extend(key_warnings(job));
         remarks.extend(commit_remark(job));
         remarks.extend(undo_remark(job));
     }
@@ -75,9 +76,65 @@ fn commit_text(commit: TableCommit) -> String {
     }
 }
 
-/// Says what a merge has left out.
+/// Warns that a merge may have kept other rows than its texts say. It is printed also under
+/// `--quiet`.
+pub fn key_warnings(job: &JobView) -> Vec<Remark> {
+    let mut remarks = Vec::new();
+    if job.state != JobState::Succeeded {
+        return remarks;
+    }
+    for JoinedKeys {
+        name,
+        example,
+        data_type,
+    } in job.details.all()
+    {
+        let cause = if data_type.is_empty() {
+            "the query prints its values as the loads of an earlier release have".to_owned()
+        } else {
+            format!("it is {data_type} in the table")
+        };
+        let text = format!(
+            "the key `{name}` has values like `{example}` that may be written in two ways. Both \
+             are one key, because {cause}: if that is right, cast the column to its type; if not, \
+             cast it to text, and load the files into a new table"
+        );
+        remarks.push(Remark::new("joined-keys", text));
+    }
+    if let Some(TextOrder {
+        name,
+        winner,
+        loser,
+    }) = job.details.get()
+    {
+        let text = format!(
+            "--newest-by: `{name}` is text, so `{winner}` counts as newer than `{loser}`; to \
+             compare numbers, cast it to bigint or decimal, and load the files into a new table"
+        );
+        remarks.push(Remark::new("text-order", text));
+    }
+    remarks
+}
+
+/// Says how a merge has read its key, and what it has left out.
 fn merge_remarks(details: &Details) -> Vec<Remark> {
     let mut remarks = Vec::new();
+    for TextKey {
+        name,
+        example,
+        other,
+    } in details.all()
+    {
+        let text = if other.is_empty() {
+            format!("the key has `{name}` as it is written, like `{example}`")
+        } else {
+            format!(
+                "the key `{name}` is text, because `{example}` and `{other}` would otherwise be \
+                 one value; if they are one key, cast it, and begin a new table"
+            )
+        };
+        remarks.push(Remark::new("text-key", text));
+    }
     for UnstoredColumn { name } in details.all() {
         let text = format!("the table has no column `{name}`, so only --delete-where has used it");
         remarks.push(Remark::new("unstored-column", text));

@@ -6,7 +6,7 @@ use serde::Serialize;
 use vivat_shared::commands::SERVES;
 use vivat_shared::details::{
     AbsentColumn, Details, DialectRemark, DroppedCounters, EmptyInput, FirstLoad, GoneFiles,
-    HiddenNames, HiddenObjects, Inputs, LoadFiles, NewColumn, NewTable, OutdatedResults,
+    HiddenNames, HiddenObjects, Inputs, LoadFiles, NewColumn, NewTable, NullLines, OutdatedResults,
     OverruledWorker, ReplacedInputs, RetypedColumn, SkippedOutput, UncheckedAbsence,
     UndeletedFiles, UnguardedOutput, UnguardedTable, WaitingFiles, WidenedColumn, WrittenFiles,
 };
@@ -57,6 +57,13 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = input_remarks(job);
     remarks.extend(load_remarks(job));
     remarks.extend(source_remarks(job));
+    if let Some(NullLines { count }) = job.details.get() {
+        let text = format!(
+            "passed over {} of JSON with only `null`",
+            counted(count, "line")
+        );
+        remarks.push(Remark::new("null-lines", text));
+    }
     remarks.extend(job.details.all().map(overruled_worker));
     if let Some(UncheckedAbsence { place }) = job.details.get() {
         let text = format!(

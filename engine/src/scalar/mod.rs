@@ -14,7 +14,7 @@ mod values;
 
 pub(crate) use grouped::with_point;
 pub use kind::ValueKind;
-pub use notation::{Notation, UNITS, means_missing};
+pub use notation::{Notation, UNITS, date_pattern, means_missing};
 pub use number::{Numeral, double, is_not_finite, short, whole};
 pub use plain::ColumnType;
 pub use time::{MONTHS, Moment, WEEKDAYS, is_ambiguous, shown, sorted_text, time_key, time_of_day};

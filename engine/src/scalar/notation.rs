@@ -111,7 +111,8 @@ fn date_parts(text: &str) -> Option<([&str; 3], char, &str)> {
 }
 
 /// Returns a pattern for `strptime` that fits a date like `3/4/24`.
-pub(super) fn date_pattern(text: &str) -> Option<String> {
+#[must_use]
+pub fn date_pattern(text: &str) -> Option<String> {
     let ([_, second, year], sign, clock) = date_parts(text)?;
     let (first, second) = match second.parse::<u8>() {
         Ok(13..) => ("%m", "%d"),

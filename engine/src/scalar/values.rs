@@ -225,6 +225,15 @@ impl Values {
         }
     }
 
+    /// Returns the notation of these dates, if one of them shows the order of day and month.
+    #[must_use]
+    pub fn day_order(&self) -> Option<Notation> {
+        match self.others.as_ref()?.fitting(self.plain)[..] {
+            [(notation, _)] if !notation.is_of_numbers() => Some(notation),
+            _ => None,
+        }
+    }
+
     /// Returns true if some of these texts have another value, or none, once they are a part of
     /// `all`. So it is with `1.200` before `1.234,50`.
     #[must_use]

@@ -130,8 +130,8 @@ impl<'s> ScriptPasses<'s> {
             walk::for_each_expr(tree, unique_keys::state_frame)
         });
 
-        // Rewrites `using`, `order by all`, `summarize`, and names that both a column and an item
-        // of `select` have. `corrections.slt`, `order.slt`
+        // Rewrites `using`, `order by all`, `summarize`, `after.*`, and names that both a column
+        // and an item of `select` have. `corrections.slt`, `order.slt`
         let describe = |query| self.columns_of(query, state);
         in_place("scopes", &mut tree, |tree| {
             scopes::resolve(tree, &describe, &|alias, planned| {

@@ -10,11 +10,18 @@ use datafusion::logical_expr::LogicalPlan;
 use vivat_engine::EngineError;
 use vivat_shared::shown::shown;
 
-use crate::lineage::passed_on;
+use super::Merge;
+use crate::lineage::{passed_on, passed_on_or_cast};
 use crate::source::{InspectedInput, no_table};
 
-/// A file that lacks a column, by the names of its input and of that column.
-pub(crate) struct LackingFiles(HashMap<(String, String), String>);
+/// The files that lack a column, by the names of their input and of that column.
+pub(crate) struct LackingFiles(HashMap<(String, String), LackingFile>);
+
+struct LackingFile {
+    display: String,
+    /// The option `types` names the column, so the query has a cast of it that nobody has typed.
+    is_typed: bool,
+}
 
 impl LackingFiles {
     /// Must be called before more than the samples is read, while the query may have no plan yet.
@@ -23,22 +30,41 @@ impl LackingFiles {
         for input in inputs {
             for (column, file) in input.lacking_files() {
                 let key = (input.name().to_owned(), column.to_lowercase());
-                files.insert(key, file.to_owned());
+                let lacking = LackingFile {
+                    display: file.to_owned(),
+                    is_typed: input.has_named_type(column),
+                };
+                files.insert(key, lacking);
             }
         }
         Self(files)
     }
 
-    /// Checks the columns that the query passes on into the table.
-    pub(crate) fn check(&self, query: &LogicalPlan, table: &Schema) -> Result<(), EngineError> {
-        for (input, column) in passed_on(query, table) {
-            if let Some(file) = self.0.get(&(input, column.name().to_lowercase())) {
+    /// Checks the columns that the query passes on into the table. One that `types` names may be
+    /// absent if it tells the deletes: a full load has none.
+    pub(crate) fn check(
+        &self,
+        query: &LogicalPlan,
+        table: &Schema,
+        merge: &Merge,
+    ) -> Result<(), EngineError> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let uncast = passed_on(query, table);
+        for source in passed_on_or_cast(query, table) {
+            let (input, column) = &source;
+            let Some(file) = self.0.get(&(input.clone(), column.name().to_lowercase())) else {
+                continue;
+            };
+            if uncast.contains(&source) || file.is_typed && !merge.tests_for_deletes(column.name())
+            {
                 let name = shown(column.name());
                 let detail = format!(
                     "it lacks the column `{name}`, and --merge-on replaces whole rows: correct the \
                      file; to erase the old values, select `coalesce({name}, null) as {name}`"
                 );
-                return Err(no_table(file, detail));
+                return Err(no_table(&file.display, detail));
             }
         }
         Ok(())

@@ -1,29 +1,32 @@
 //! The keys of changes and of old rows, in the one form in which both are shuffled.
 //!
 //! ```text
-//! the key's columns | the column of --newest-by, if any | source | row | deletes
+//! the key's columns | those of --newest-by, if any | source | row | deletes
 //! ```
 
+use std::slice;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    ArrayRef, AsArray, BooleanArray, RecordBatch, UInt64Array, new_null_array,
+    Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt64Array, new_null_array,
 };
 use datafusion::arrow::buffer::BooleanBuffer;
-use datafusion::arrow::compute::filter_record_batch;
+use datafusion::arrow::compute::{filter_record_batch, nullif};
 use datafusion::arrow::datatypes::{
     DataType, Field, FieldRef, Fields, Float32Type, Float64Type, Schema, SchemaRef, UInt64Type,
 };
+use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::common::Result;
 use datafusion::common::hash_utils::create_hashes;
 use datafusion::physical_plan::repartition::REPARTITION_RANDOM_STATE;
 use vivat_shared::query::{MERGE_ON, NEWEST_BY};
 use vivat_shared::shown::shown;
-use vivat_shared::table_output::MergeOptions;
+use vivat_shared::table_output::{MergeOptions, column_names};
 
-use crate::removal::describe_row;
-use crate::sink::Unwritable;
-use crate::types::{conform, counterpart, sql_name};
+use super::newest::{NewestColumn, is_no_version};
+use crate::sink::{TableLayout, Unwritable};
+use crate::source::day_order;
+use crate::types::{conform, counterpart, leaf_at, sql_name};
 
 /// The columns `source`, `row` and `deletes`.
 const OWN_COLUMNS: usize = 3;
@@ -37,34 +40,52 @@ pub(crate) struct RowId {
     pub(crate) row: u64,
 }
 
+/// A change that lacks a part of its key, or a version.
+pub(super) struct MissingValue {
+    pub(super) flag: &'static str,
+    pub(super) name: String,
+    pub(super) row: usize,
+    /// What stands for the value, like NaN. `None` if it is null.
+    pub(super) word: Option<String>,
+}
+
 /// The columns by which a merge compares rows.
 #[derive(Debug)]
 pub(crate) struct KeyColumns {
-    /// Those of the key, and then that of `--newest-by`.
+    /// Those of the key, and then those of `--newest-by`.
     compared: Schema,
     key_count: usize,
+    pub(super) newest: Vec<NewestColumn>,
     /// The columns of [`KeyRows`].
     pub(crate) schema: SchemaRef,
 }
 
 impl KeyColumns {
-    /// `offered` has the columns of `table`, and the further ones of the query.
+    /// `offered` has the columns of the table, and the further ones of the query.
     pub(super) fn new(
         options: &MergeOptions,
-        table: &Schema,
+        layout: &TableLayout,
         offered: &Schema,
     ) -> Result<Self, Unwritable> {
-        let keys = options.on.iter().map(|name| (MERGE_ON, name, table));
-        let newest = options
-            .newest_by
+        let keys = options
+            .on
             .iter()
-            .map(|name| (NEWEST_BY, name, offered));
+            .map(|name| (MERGE_ON, name, &*layout.schema));
+        let newest_names = match &options.newest_by {
+            // Release 0.6.0 took one name, which may have a comma.
+            Some(name) if leaf_at(offered.fields(), slice::from_ref(name)).is_some() => {
+                vec![name.clone()]
+            }
+            Some(names) => column_names(names),
+            None => Vec::new(),
+        };
+        let newest = newest_names.iter().map(|name| (NEWEST_BY, name, offered));
         let mut fields = Vec::new();
         for (flag, name, columns) in keys.chain(newest) {
             let field = find_column(flag, name, columns)?;
             if fields.contains(&field) {
                 return Err(Unwritable(format!(
-                    "--{flag}: `{}` is in the key already: name it once",
+                    "--{flag}: `{}` is in the key or in --newest-by already: name it once",
                     shown(name)
                 )));
             }
@@ -72,6 +93,13 @@ impl KeyColumns {
         }
 
         let compared = Schema::new(fields.clone());
+        let newest = compared.fields()[options.on.len()..]
+            .iter()
+            .map(|field| NewestColumn {
+                day_order: layout.offered_column(field.name()).and_then(day_order),
+                field: field.clone(),
+            })
+            .collect();
         fields.extend([
             Field::new("source", DataType::UInt64, false),
             Field::new("row", DataType::UInt64, false),
@@ -80,6 +108,7 @@ impl KeyColumns {
         Ok(Self {
             compared,
             key_count: options.on.len(),
+            newest,
             schema: Arc::new(Schema::new(fields)),
         })
     }
@@ -92,10 +121,6 @@ impl KeyColumns {
         &self.compared.fields()[..self.key_count]
     }
 
-    pub(super) fn newest_by(&self) -> Option<&FieldRef> {
-        self.compared.fields().get(self.key_count)
-    }
-
     pub(super) fn names(&self) -> Vec<&str> {
         self.key()
             .iter()
@@ -103,31 +128,33 @@ impl KeyColumns {
             .collect()
     }
 
-    /// Fails if a change has no value in one of its `compared` columns, and shows that change.
-    pub(super) fn check_nulls(&self, compared: &RecordBatch, changes: &RecordBatch) -> Result<()> {
+    /// Returns the first change that has no value in one of its `compared` columns.
+    pub(super) fn find_missing(&self, compared: &RecordBatch) -> Result<Option<MissingValue>> {
         for (position, column) in compared.columns().iter().enumerate() {
-            let nulls = column.logical_nulls();
-            let Some(row) = nulls.and_then(|nulls| nulls.iter().position(|is_valid| !is_valid))
-            else {
-                continue;
-            };
-            let flag = if position < self.key_count {
-                MERGE_ON
+            let is_key = position < self.key_count;
+            let values = if is_key {
+                column.clone()
             } else {
-                NEWEST_BY
+                without_nan(column)?
             };
-            let name = shown(self.compared.field(position).name());
-            let values = describe_row(changes.schema_ref().fields(), changes.columns(), row)?;
-            return Err(Unwritable(format!(
-                "--{flag}: `{name}` is null in the row with {values}: correct the input, or leave \
-                 such rows out with `where {name} is not null`. Nothing was committed"
-            ))
-            .into());
+            let nulls = values.logical_nulls();
+            if let Some(row) = nulls.and_then(|nulls| nulls.iter().position(|is_valid| !is_valid)) {
+                return Ok(Some(MissingValue {
+                    flag: if is_key { MERGE_ON } else { NEWEST_BY },
+                    name: self.compared.field(position).name().clone(),
+                    row,
+                    word: column
+                        .is_valid(row)
+                        .then(|| array_value_to_string(column, row))
+                        .transpose()?,
+                }));
+            }
         }
-        Ok(())
+        Ok(None)
     }
 
-    /// Returns the keys of some of the table's rows. A column that these lack is null.
+    /// Returns the keys of some of the table's rows. A column that these lack is null. So is a
+    /// version like NaN, which an earlier release or another writer may have stored.
     pub(crate) fn take_keys(&self, rows: &RecordBatch, first: RowId) -> Result<KeyRows> {
         let mut compared = Vec::new();
         for field in self.compared.fields() {
@@ -136,6 +163,9 @@ impl KeyColumns {
                     .map_err(|misfit| Unwritable(misfit.to_string()))?,
                 None => new_null_array(field.data_type(), rows.num_rows()),
             });
+        }
+        for version in &mut compared[self.key_count..] {
+            *version = without_nan(version)?;
         }
         self.rows(
             &compared,
@@ -193,6 +223,20 @@ fn find_column(flag: &str, name: &str, columns: &Schema) -> Result<Field, Unwrit
     Ok(Field::new(field.name(), field.data_type().clone(), true))
 }
 
+/// Returns versions with null in the place of NaN, and of words like `n/a`.
+fn without_nan(versions: &ArrayRef) -> Result<ArrayRef> {
+    let is_missing = if let Some(floats) = versions.as_primitive_opt::<Float32Type>() {
+        BooleanArray::from_unary(floats, f32::is_nan)
+    } else if let Some(floats) = versions.as_primitive_opt::<Float64Type>() {
+        BooleanArray::from_unary(floats, f64::is_nan)
+    } else if let Some(texts) = versions.as_string_opt::<i32>() {
+        BooleanArray::from_unary(texts, is_no_version)
+    } else {
+        return Ok(versions.clone());
+    };
+    Ok(nullif(versions, &is_missing)?)
+}
+
 /// Gives equal floats equal bits: adding zero makes 0 of -0, and all NaN become one.
 fn normalized(column: &ArrayRef) -> ArrayRef {
     if let Some(floats) = column.as_primitive_opt::<Float32Type>() {
@@ -227,7 +271,7 @@ impl KeyRows {
         &self.batch.columns()[..self.key_count]
     }
 
-    /// Returns the column of `--newest-by`, or no column.
+    /// Returns the columns of `--newest-by`.
     pub(super) fn newest(&self) -> &[ArrayRef] {
         &self.batch.columns()[self.key_count..self.batch.num_columns() - OWN_COLUMNS]
     }

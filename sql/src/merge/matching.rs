@@ -4,17 +4,19 @@
 //! any number of rows on either side.
 
 use datafusion::arrow::datatypes::FieldRef;
-use datafusion::arrow::row::{RowConverter, Rows, SortField};
+use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::common::{HashMap, Result};
+use vivat_shared::details::TextOrder;
 
+use super::newest::VersionOrder;
 use super::{KeyColumns, KeyRows, Mark, Marks, RowId};
 use crate::removal::describe_row;
 use crate::sink::Unwritable;
 
 /// The newest change of a key.
 struct Change {
-    /// Its value of `--newest-by`, as bytes that compare as the values do. Null is the least.
-    newest: Box<[u8]>,
+    /// Its encoded values of `--newest-by`.
+    version: Box<[u8]>,
     id: RowId,
     effect: Effect,
 }
@@ -35,7 +37,7 @@ enum Effect {
 pub(crate) struct Matcher<'k> {
     keys: &'k KeyColumns,
     key_converter: RowConverter,
-    newest_converter: Option<RowConverter>,
+    order: VersionOrder<'k>,
     changes: HashMap<Box<[u8]>, Change>,
     value_bytes: usize,
 }
@@ -48,18 +50,19 @@ impl<'k> Matcher<'k> {
         Ok(Self {
             keys,
             key_converter: converter(keys.key())?,
-            newest_converter: keys
-                .newest_by()
-                .map(std::slice::from_ref)
-                .map(converter)
-                .transpose()?,
+            order: VersionOrder::new(&keys.newest)?,
             changes: HashMap::new(),
             value_bytes: 0,
         })
     }
 
     pub(crate) fn has_newest_by(&self) -> bool {
-        self.newest_converter.is_some()
+        !self.keys.newest.is_empty()
+    }
+
+    /// Returns two texts of `--newest-by` that it has compared, if numbers have the other order.
+    pub(crate) fn into_disagreement(self) -> Option<TextOrder> {
+        self.order.disagreement
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -69,17 +72,16 @@ impl<'k> Matcher<'k> {
     /// Keeps the newest change of each key. Of equally new ones, the last in the input wins.
     pub(crate) fn add_changes(&mut self, rows: &KeyRows) -> Result<Marks> {
         let keys = self.key_converter.convert_columns(rows.key())?;
-        let newest = self.newest(rows)?;
+        let (versions, mut version) = (self.order.versions(rows.newest())?, Vec::new());
+        let has_newest_by = self.has_newest_by();
         let deletes = rows.deletes();
         self.changes.reserve(keys.num_rows());
 
         let mut marks = Marks::default();
         for (row, (key, id)) in keys.iter().zip(rows.ids()).enumerate() {
+            versions.encode(row, &mut version);
             let mut change = Change {
-                newest: newest
-                    .as_ref()
-                    .map(|values| values.row(row).data().into())
-                    .unwrap_or_default(),
+                version: version.as_slice().into(),
                 id,
                 effect: Effect::Add,
             };
@@ -88,15 +90,16 @@ impl<'k> Matcher<'k> {
                 marks.0.push((id, Mark::Unwritten));
             }
             let Some(known) = self.changes.get_mut(key.data()) else {
-                self.value_bytes += key.data().len() + change.newest.len();
+                self.value_bytes += key.data().len() + change.version.len();
                 self.changes.insert(key.data().into(), change);
                 continue;
             };
-            if newest.is_none() {
+            if !has_newest_by {
                 return Err(repeated_key(&describe_row(self.keys.key(), rows.key(), row)?).into());
             }
 
-            let loser = if (&change.newest, change.id) > (&known.newest, known.id) {
+            let order = self.order.compare(&change.version, &known.version)?;
+            let loser = if order.then(change.id.cmp(&known.id)).is_gt() {
                 std::mem::replace(known, change)
             } else {
                 change
@@ -111,14 +114,15 @@ impl<'k> Matcher<'k> {
     /// Finds the changes that are older than one of these rows of the table.
     pub(crate) fn find_newer(&mut self, rows: &KeyRows) -> Result<Marks> {
         let mut marks = Marks::default();
-        let Some(newest) = self.newest(rows)? else {
-            return Ok(marks);
-        };
+        let (versions, mut version) = (self.order.versions(rows.newest())?, Vec::new());
         let keys = self.key_converter.convert_columns(rows.key())?;
-        for ((key, value), id) in keys.iter().zip(&newest).zip(rows.ids()) {
-            if let Some(change) = self.changes.get_mut(key.data())
-                && change.effect != Effect::Late
-                && value.data() > &*change.newest
+        for (row, (key, id)) in keys.iter().zip(rows.ids()).enumerate() {
+            let Some(change) = self.changes.get_mut(key.data()) else {
+                continue;
+            };
+            versions.encode(row, &mut version);
+            if change.effect != Effect::Late
+                && self.order.compare(&version, &change.version)?.is_gt()
             {
                 if change.effect == Effect::Add {
                     marks.0.push((change.id, Mark::Unwritten));
@@ -148,13 +152,6 @@ impl<'k> Matcher<'k> {
             }
         }
         Ok(marks)
-    }
-
-    fn newest(&self, rows: &KeyRows) -> Result<Option<Rows>> {
-        let Some(converter) = &self.newest_converter else {
-            return Ok(None);
-        };
-        Ok(Some(converter.convert_columns(rows.newest())?))
     }
 }
 

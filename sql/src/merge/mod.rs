@@ -11,6 +11,7 @@ mod inputs;
 mod keys;
 mod marks;
 mod matching;
+mod newest;
 mod range;
 
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
@@ -18,17 +19,18 @@ use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::Result;
 use vivat_shared::details::UnstoredColumn;
-use vivat_shared::query::DELETE_WHERE;
+use vivat_shared::query::{DELETE_WHERE, MERGE_ON};
 use vivat_shared::shown::{shown, thousands};
 use vivat_shared::table_output::MergeOptions;
 
 pub(crate) use self::inputs::LackingFiles;
+use self::keys::MissingValue;
 pub(crate) use self::keys::{KeyColumns, KeyRows, RowId};
 pub(crate) use self::marks::{Mark, MarkedRows, Marks};
 pub(crate) use self::matching::Matcher;
 pub(crate) use self::range::KeyRange;
 use crate::plan::script::{PlanInputs, Script};
-use crate::removal::{Condition, OldFiles, plan_flag_condition};
+use crate::removal::{Condition, OldFiles, describe_row, plan_flag_condition};
 use crate::sink::{TableLayout, Unwritable, unknown};
 
 /// The plan of a merge.
@@ -48,6 +50,8 @@ struct DeleteWhere {
     condition: Condition,
     /// The columns that it reads.
     operands: Schema,
+    /// The condition as it was typed.
+    text: String,
 }
 
 impl Merge {
@@ -64,7 +68,7 @@ impl Merge {
             return Ok(None);
         };
         let columns = layout.with_extra_columns();
-        let keys = KeyColumns::new(options, &layout.schema, &columns)?;
+        let keys = KeyColumns::new(options, layout, &columns)?;
         // A delete needs only its key, so the tasks check this for the other changes.
         if options.delete_where.is_none() {
             check_has_all_columns(layout)?;
@@ -78,6 +82,7 @@ impl Merge {
             delete_where = Some(DeleteWhere {
                 condition,
                 operands,
+                text: text.clone(),
             });
         }
 
@@ -108,18 +113,63 @@ impl Merge {
     /// Returns the keys of some changes, with the table's types. The first has the id `first`.
     pub(crate) fn keys_of_changes(&self, changes: &RecordBatch, first: RowId) -> Result<KeyRows> {
         let compared = self.layout.convert_some(changes, self.keys.compared())?;
-        self.keys.check_nulls(&compared, changes)?;
         let deletes = match &self.delete_where {
             Some(DeleteWhere {
                 condition,
                 operands,
+                ..
             }) => condition.matches(&self.layout.convert_some(changes, operands)?)?,
             None => BooleanArray::from(BooleanBuffer::new_unset(changes.num_rows())),
         };
+        if let Some(missing) = self.keys.find_missing(&compared)? {
+            let row = describe_row(
+                changes.schema_ref().fields(),
+                changes.columns(),
+                missing.row,
+            )?;
+            return Err(self
+                .refusal(&missing, &row, deletes.value(missing.row))
+                .into());
+        }
         if deletes.false_count() > 0 {
             check_has_all_columns(&self.layout)?;
         }
         self.keys.rows(compared.columns(), first, deletes)
+    }
+
+    /// Says what to do about a change without a key or a version. The advice must never leave out
+    /// a delete, which is the change that most often has its values in other columns.
+    fn refusal(&self, missing: &MissingValue, row: &str, is_delete: bool) -> Unwritable {
+        let (flag, name) = (missing.flag, shown(&missing.name));
+        let value = shown(missing.word.as_deref().unwrap_or("null"));
+        let elsewhere = if flag == MERGE_ON {
+            format!(
+                "take the key from where a delete has it, like \
+                 `coalesce(after.{name}, before.{name}) as {name}`"
+            )
+        } else {
+            "give such rows a value with `case`, or name a column that all changes have".to_owned()
+        };
+        let advice = match &self.delete_where {
+            Some(DeleteWhere { text, .. }) if !is_delete && missing.word.is_none() => format!(
+                "leave such rows out with `where {name} is not null or ({})`",
+                shown(text)
+            ),
+            Some(_) | None => elsewhere,
+        };
+        Unwritable(format!(
+            "--{flag}: `{name}` is {value} in the row with {row}: correct the input, or {advice}. \
+             Nothing was committed"
+        ))
+    }
+
+    /// Returns true if `--delete-where` reads this column.
+    fn tests_for_deletes(&self, column: &str) -> bool {
+        let mut operands = self
+            .delete_where
+            .iter()
+            .flat_map(|deletes| deletes.operands.fields());
+        operands.any(|operand| operand.name().eq_ignore_ascii_case(column))
     }
 
     /// Says in one line what it does.

@@ -32,6 +32,26 @@ impl Logical {
         }
     }
 
+    /// Returns the names that a table gives the columns of the query itself.
+    pub(crate) fn names(&self) -> Vec<String> {
+        if matches!(self.plan, LogicalPlan::Explain(_)) {
+            let columns = self.query().schema().fields().iter();
+            return columns.map(|column| column.name().clone()).collect();
+        }
+        self.layout.names.clone()
+    }
+
+    /// Returns those columns with their final types. The plan of the stages reports a mistake.
+    pub(crate) fn coerced_columns(&self) -> Fields {
+        let coerced = passes::prepare(self.query().clone());
+        coerced
+            .as_ref()
+            .unwrap_or(self.query())
+            .schema()
+            .fields()
+            .clone()
+    }
+
     /// Returns how the rows become the files of a table, if the query writes one.
     pub(crate) fn table_layout(
         &self,

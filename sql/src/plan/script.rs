@@ -20,7 +20,7 @@ use vivat_shared::table_output::Operation;
 use crate::choices::{Chooser, Samples, Switches};
 use crate::dialect::passes::{self, ScriptPasses};
 use crate::dialect::syntax::names::{Spellings, names_files};
-use crate::dialect::syntax::{self, Parsed, SqlError};
+use crate::dialect::syntax::{self, Parsed, Reader, SqlError};
 use crate::dialect::text_values::TextValues;
 use crate::differences::Suspects;
 use crate::plan::logical::{Logical, WrittenTable, description};
@@ -85,14 +85,22 @@ impl Script {
         let reading = Reading::take_from(&mut setting.parameters.clone())
             .map_err(|error| SqlError::new(&error.to_string()))?;
         Ok(match request {
-            Request::Sql(query) => Self {
-                statements: syntax::script(query)?,
-                question: None,
-                settings: Settings::of_sql(query, setting.format, reading),
-                skipped_max: setting.skipped_max,
-                text_values: TextValues::default(),
-                table: WrittenTable::from_parameters(setting.parameters),
-            },
+            Request::Sql(query) => {
+                let mut script = Self {
+                    statements: syntax::script(query)?,
+                    question: None,
+                    settings: Settings::of_sql(query, setting.format, reading),
+                    skipped_max: setting.skipped_max,
+                    text_values: TextValues::default(),
+                    table: WrittenTable::from_parameters(setting.parameters),
+                };
+                let writes_delta = script.writes_delta();
+                let names = syntax::untyped_names(&script.statements, writes_delta);
+                script.settings.untyped_names = Arc::new(names);
+                script.settings.notes_forms = writes_delta;
+                script.settings.skips_null_lines = setting.skipped_max > 0;
+                script
+            }
             Request::Program(asked) => Self {
                 statements: Vec::new(),
                 question: Some(asked.clone()),
@@ -106,17 +114,35 @@ impl Script {
 
     /// Returns the step's settings with the flags that the query gives a table.
     pub(crate) fn settings(&self, table: &str) -> Result<Settings, String> {
-        let mut named = self
-            .statements
-            .iter()
-            .flat_map(|parsed| &parsed.statement.tables);
         let mut settings = self.settings.clone();
-        if let Some(named) = named.find(|named| named.name == table) {
-            settings = settings.with(&named.reader.flags)?;
-            settings.columns = Arc::new(named.reader.columns.clone());
+        let mut readers = self.readers(table);
+        if let Some(reader) = readers.next() {
+            if readers.any(|other| !other.reads_like(reader)) {
+                return Err(format!(
+                    "the table `{table}` is read in two ways: read it once, in a `with`, or give \
+                     each use the same options"
+                ));
+            }
+            settings = settings.with(&reader.flags)?;
+            settings.columns = Arc::new(reader.columns.clone());
         }
         settings.damage_limit = self.damage_limit(table);
         Ok(settings)
+    }
+
+    /// Returns how each use of a table reads it.
+    fn readers(&self, table: &str) -> impl Iterator<Item = &Reader> {
+        self.statements
+            .iter()
+            .flat_map(|parsed| &parsed.statement.tables)
+            .filter(move |named| named.is_called(table))
+            .map(|named| &named.reader)
+    }
+
+    /// Returns true if the rows of its query go into a Delta table.
+    pub(crate) fn writes_delta(&self) -> bool {
+        let output = self.table.as_ref().map(|table| &table.output);
+        output.is_some_and(|output| output.is_delta && output.operation.is_none())
     }
 
     /// Returns `None` unless the job removes rows.
@@ -290,12 +316,9 @@ impl Script {
             let settings = self
                 .settings(&planned.name)
                 .map_err(DataFusionError::Plan)?;
-            let mut named = self
-                .statements
-                .iter()
-                .flat_map(|parsed| &parsed.statement.tables);
-            let has_filename =
-                named.any(|named| named.name == planned.name && named.reader.has_filename);
+            let has_filename = self
+                .readers(&planned.name)
+                .any(|reader| reader.has_filename);
             let extra = if has_filename { Extra::Filename } else { extra };
             let tuning = plan_inputs.tuning;
             Table::new(

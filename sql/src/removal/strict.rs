@@ -98,7 +98,7 @@ pub(crate) fn read_lists_as_texts(
     let mut has_changed = false;
     for (input, column) in matched_with_texts(plan, passes_text)? {
         if let Some(table) = tables.iter_mut().find(|table| table.name() == input) {
-            has_changed |= table.read_as_text(&column);
+            has_changed |= table.declare_text(&column);
         }
     }
     Ok(has_changed)

@@ -13,7 +13,9 @@ use vivat_shared::shown::shown;
 
 use crate::source::{DeclaredColumn, advice, misfit};
 use crate::types::texts::{query_texts, texts};
-use crate::types::{conform, counterpart, is_uuid, item_of, path_to, sql_name, strict_cast};
+use crate::types::{
+    conform, counterpart, guessed_type, is_uuid, item_of, path_to, sql_name, strict_cast,
+};
 
 type Result<T> = std::result::Result<T, String>;
 
@@ -38,6 +40,11 @@ fn cast_field(column: &ArrayRef, from: &Field, to: &DataType, path: &str) -> Res
     if is_uuid(from) && to.is_string() {
         let uuids = query_texts(column, from).map_err(|error| cast.failed(&error))?;
         return cast.values(&uuids.map_or_else(|| column.clone(), |uuids| Arc::new(uuids)));
+    }
+    if guessed_type(from).is_some() && !to.is_string() {
+        return cast.parsed(column, |values, text| {
+            values.add_field(text.unwrap_or_default())
+        });
     }
     cast.values(column)
 }
@@ -84,22 +91,32 @@ impl Cast<'_> {
             (Date32 | Date64 | Timestamp(..), Date32 | Timestamp(..)) => self.conformed(column),
             (_, Float64) if from.is_numeric() => self.conformed(column),
             (_, Float32) if from.is_numeric() => self.singles(column),
-            (_, Decimal128(..)) if from.is_integer() => arrow(to).or_else(|_| self.parsed(column)),
-            (Decimal128(_, own), Decimal128(_, places)) if own <= places => {
-                arrow(to).or_else(|_| self.parsed(column))
+            (_, Decimal128(..)) if from.is_integer() => {
+                arrow(to).or_else(|_| self.parsed(column, DeclaredColumn::add))
             }
-            _ if from.is_integer() && to.is_integer() => arrow(to).or_else(|_| self.parsed(column)),
-            _ if from.is_string() || from.is_numeric() && to.is_numeric() => self.parsed(column),
+            (Decimal128(_, own), Decimal128(_, places)) if own <= places => {
+                arrow(to).or_else(|_| self.parsed(column, DeclaredColumn::add))
+            }
+            _ if from.is_integer() && to.is_integer() => {
+                arrow(to).or_else(|_| self.parsed(column, DeclaredColumn::add))
+            }
+            _ if from.is_string() || from.is_numeric() && to.is_numeric() => {
+                self.parsed(column, DeclaredColumn::add)
+            }
             _ => Err(self.other_type(from)),
         }
     }
 
     /// Converts values through their texts, which shows the first that does not fit.
-    fn parsed(&self, column: &ArrayRef) -> Result<ArrayRef> {
+    fn parsed(
+        &self,
+        column: &ArrayRef,
+        add: fn(&mut DeclaredColumn, Option<&[u8]>) -> bool,
+    ) -> Result<ArrayRef> {
         let parsed = DeclaredColumn::new(self.to);
         let mut parsed = parsed.ok_or_else(|| self.other_type(column.data_type()))?;
         for text in &texts(column, false).map_err(|error| self.failed(&error))? {
-            if !parsed.add(text.map(str::as_bytes)) {
+            if !add(&mut parsed, text.map(str::as_bytes)) {
                 return Err(misfit(self.path, text.unwrap_or_default(), self.to));
             }
         }

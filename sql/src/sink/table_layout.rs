@@ -277,6 +277,11 @@ impl TableLayout {
         Schema::new(fields)
     }
 
+    /// Returns the query's column for one of [`Self::with_extra_columns`].
+    pub(crate) fn offered_column(&self, name: &str) -> Option<&Field> {
+        Some(&self.offered[counterpart(name, self.schema.fields(), &self.offered)?])
+    }
+
     /// Returns the table's columns that the query lacks.
     pub(crate) fn absent_columns(&self) -> impl Iterator<Item = &FieldRef> {
         self.schema

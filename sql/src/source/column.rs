@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{
     Array, ArrayRef, ArrowPrimitiveType, BinaryBuilder, Date32Builder, Decimal128Builder,
-    Int64Builder, PrimitiveBuilder, StringArray, StringBuilder,
+    Int64Builder, PrimitiveBuilder, StringArray, StringBuilder, new_null_array,
 };
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
@@ -28,6 +28,8 @@ enum Builder {
     Texts(BinaryBuilder),
     /// Texts that Arrow converts when the batch is complete.
     Others(StringBuilder),
+    /// How many nulls. `None` after a value.
+    Nulls(Option<usize>),
 }
 
 /// Collects the values of a column.
@@ -58,6 +60,7 @@ impl Column {
                 Builder::Times(Int64Builder::new(), unit_ns)
             }
             DataType::Utf8 => Builder::Texts(BinaryBuilder::new()),
+            DataType::Null => Builder::Nulls(Some(0)),
             _ => Builder::Others(StringBuilder::new()),
         };
         Self {
@@ -132,13 +135,15 @@ impl Column {
             })),
             Builder::Texts(builder) => builder.append_option(text),
             Builder::Others(builder) => builder.append_option(value()),
+            Builder::Nulls(count) if text.is_some() => *count = None,
+            Builder::Nulls(count) => *count = count.map(|count| count + 1),
         }
     }
 
     /// Returns the values that were added, and begins anew.
     pub(super) fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
         let (planned, found) = (&self.data_type, arrow_type(self.values.column_type()));
-        if found != *planned {
+        if found != *planned && !planned.is_null() {
             return Err(misfit(&format!("a column of {planned} needs {found}")));
         }
         let strict = CastOptions {
@@ -154,6 +159,13 @@ impl Column {
                 cast_with_options(&take_values(builder), planned, &strict)?
             }
             Builder::Others(builder) => cast_with_options(&builder.finish(), planned, &strict)?,
+            Builder::Nulls(count) => {
+                let count = count.replace(0);
+                new_null_array(
+                    planned,
+                    count.ok_or_else(|| misfit("a column of nulls has a value"))?,
+                )
+            }
         })
     }
 }

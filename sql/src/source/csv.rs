@@ -15,9 +15,10 @@ use vivat_shared::table_remark::{TableRemark, Topic};
 use super::Selection;
 use super::column::Column;
 use super::declared::{DeclaredColumn, misfit};
+use super::forms::{Form, FormCheck, Forms};
 use super::pass::RecordCounter;
 use super::spellings::{NumberTexts, Spellings};
-use super::tags::tagged;
+use super::tags::{tagged, with_day_order};
 use super::text::{Batches, NO_UTF_8};
 use super::values::arrow_type;
 use crate::source::names::distinct;
@@ -51,7 +52,7 @@ impl Header {
     }
 
     /// Adds the selected values of a split, and tells `seen` of each record. Returns what it has
-    /// passed over.
+    /// passed over. It notes the forms of the values only if it gets a place for them.
     pub(super) fn read(
         &mut self,
         split: &FileSplit,
@@ -59,6 +60,7 @@ impl Header {
         selection: &Selection,
         seen: &mut RecordCounter<'_>,
         spellings: &mut Spellings,
+        mut forms: Option<&mut Forms>,
     ) -> Result<Observations, EngineError> {
         let name = split.whole.file.display.rsplit('/').next();
         name.unwrap_or_default().clone_into(&mut self.file);
@@ -66,14 +68,20 @@ impl Header {
             header: self,
             selection,
             of_file: Vec::new(),
+            notes_forms: forms.is_some(),
             seen,
         };
         let read = options.rows(split, &mut inspector);
 
-        for (_, position, numbers) in inspector.of_file {
-            let (name, values) = &self.columns[position];
+        for column in inspector.of_file {
+            let (name, values) = &self.columns[column.in_header];
             if arrow_type(values.column_type()).is_numeric() {
-                spellings.numbers.insert(name.to_lowercase(), numbers);
+                spellings
+                    .numbers
+                    .insert(name.to_lowercase(), column.numbers);
+            }
+            if let Some(forms) = &mut forms {
+                forms.add(std::slice::from_ref(name), &column.form);
             }
         }
         read
@@ -175,7 +183,13 @@ impl Header {
         self.fields()
             .into_iter()
             .zip(&self.columns)
-            .map(|(field, (name, values))| tagged(field, values.text_column(name)))
+            .map(|(field, (name, values))| {
+                let field = tagged(field, values.text_column(name));
+                match values.day_order() {
+                    Some(notation) => with_day_order(field, notation),
+                    None => field,
+                }
+            })
             .collect()
     }
 
@@ -205,9 +219,17 @@ impl Header {
 struct HeaderInspector<'l, 's> {
     header: &'l mut Header,
     selection: &'l Selection,
-    /// The position of each selected column in the file, and in `header`, with its numbers.
-    of_file: Vec<(usize, usize, NumberTexts)>,
+    of_file: Vec<InspectedColumn>,
+    notes_forms: bool,
     seen: &'l mut RecordCounter<'s>,
+}
+
+/// A selected column of one file.
+struct InspectedColumn {
+    in_file: usize,
+    in_header: usize,
+    numbers: NumberTexts,
+    form: Form,
 }
 
 impl Rows for HeaderInspector<'_, '_> {
@@ -216,20 +238,28 @@ impl Rows for HeaderInspector<'_, '_> {
             let is_selected = self.selection.has(&name);
             let position = self.header.position(name);
             if is_selected {
-                self.of_file.push((own, position, NumberTexts::default()));
+                self.of_file.push(InspectedColumn {
+                    in_file: own,
+                    in_header: position,
+                    numbers: NumberTexts::default(),
+                    form: Form::default(),
+                });
             }
         }
         Ok(())
     }
 
     fn row(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<(), EngineError> {
-        for (own, position, numbers) in &mut self.of_file {
+        for column in &mut self.of_file {
             // Bytes that are not UTF-8 matter only if the query needs their column.
-            let text = str::from_utf8(fields.get(*own)).unwrap_or("\u{FFFD}");
-            let values = &mut self.header.columns[*position].1;
+            let text = str::from_utf8(fields.get(column.in_file)).unwrap_or("\u{FFFD}");
+            let values = &mut self.header.columns[column.in_header].1;
             values.add(text);
             if !values.stays_text() {
-                numbers.add(text);
+                column.numbers.add(text);
+            }
+            if self.notes_forms && !text.is_empty() {
+                column.form.add(text);
             }
         }
         self.seen.record(offset)
@@ -257,6 +287,7 @@ pub(super) fn read_as(
     let columns = fields.map(|field| (AnyColumn::new(field), None));
     let mut reader = Reader {
         columns: columns.collect(),
+        checked: Vec::new(),
         split,
         batches,
         replaced: is_lossy.then_some(0),
@@ -286,6 +317,8 @@ impl AnyColumn {
 struct Reader<'r, 'b> {
     /// The needed columns, and where the file has each of them.
     columns: Vec<(AnyColumn, Option<usize>)>,
+    /// The checks of the file's columns, each with its position there.
+    checked: Vec<(FormCheck, usize)>,
     split: &'r FileSplit,
     batches: &'r mut Batches<'b>,
     /// How many fields were not UTF-8, if that is allowed.
@@ -312,10 +345,23 @@ impl Rows for Reader<'_, '_> {
         for ((_, position), field) in self.columns.iter_mut().zip(self.batches.schema.fields()) {
             *position = names.get(&field.name().to_lowercase()).copied();
         }
+        let checks = self.batches.checks.iter();
+        self.checked = checks
+            .filter_map(|check| Some((check.clone(), *names.get(&check.path[0].to_lowercase())?)))
+            .collect();
         Ok(())
     }
 
     fn row(&mut self, fields: CsvFields<'_>, offset: u64) -> Result<(), EngineError> {
+        for (check, position) in &self.checked {
+            let field = fields.get(*position);
+            if !field.is_empty()
+                && let Err(error) = check.check(field)
+            {
+                return Err(self.batches.unexpected(&error));
+            }
+        }
+
         let mut bytes = 0;
         for (number, (column, position)) in self.columns.iter_mut().enumerate() {
             let field = position.map_or(&[][..], |position| fields.get(position));

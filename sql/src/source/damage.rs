@@ -103,11 +103,22 @@ pub(crate) fn check_header_of_list(
 }
 
 impl InspectedInput {
+    /// Returns true if its reader may pass over records for one of the [`LOSSES`].
+    pub(crate) fn may_lose_records(&self) -> bool {
+        matches!(self.format, Some(TableFormat::Csv | TableFormat::Log))
+    }
+
     /// Returns the values of a column of CSV that is read as text.
     pub(crate) fn unparsed_values(&self, column: &str) -> Option<&Values> {
         let field = self.found.schema.field_with_name(column).ok()?;
         let values = self.findings.header.values(column)?;
         field.data_type().is_string().then_some(values)
+    }
+
+    /// Returns true if the option `types` names a column.
+    pub(crate) fn has_named_type(&self, column: &str) -> bool {
+        let mut named = self.settings.columns.texts.iter();
+        named.any(|name| name.eq_ignore_ascii_case(column))
     }
 
     /// Returns the columns that some file lacks, each with such a file. Only the sample knows them.

@@ -133,7 +133,7 @@ impl DeclaredColumn {
 
     /// Adds a field of a table. An empty one is missing, and so is `NA`. Returns false if it has
     /// another type.
-    pub(super) fn add_field(&mut self, field: &[u8]) -> bool {
+    pub(crate) fn add_field(&mut self, field: &[u8]) -> bool {
         let field = field.trim_ascii();
         let is_null = !field.first().is_some_and(u8::is_ascii_digit)
             && str::from_utf8(field).is_ok_and(is_missing);
@@ -253,6 +253,6 @@ pub(crate) fn advice(to: &DataType) -> String {
          table's type and keep all rows, run `vivat sql \"select * \
          replace (cast(COLUMN as TYPE) as COLUMN) from 'TABLE'\" --output TABLE --parts-format \
          delta --overwrite --overwrite-schema`, and add its --partition-by, or it loses its \
-         partitions"
+         partitions; a key that becomes text needs a new table"
     )
 }

@@ -18,7 +18,7 @@ use vivat_shared::details::{DeltaVersion, Details};
 use vivat_shared::threads;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::inspect::Inferred;
+use super::inferred::Inferred;
 use super::{Inspection, no_table, parquet, stated};
 use crate::delta::read::{Bounds, Deletions, DeltaTable};
 

@@ -10,6 +10,7 @@ use vivat_engine::EngineError;
 use vivat_shared::details::Observations;
 use vivat_shared::reading::TableFormat;
 
+use super::forms::Forms;
 use super::name_sets::{NameSets, Names};
 use super::parquet::{FarTimes, MergedStatistics};
 use super::spellings::Spellings;
@@ -29,6 +30,8 @@ pub(crate) struct Findings {
     pub(super) header: csv::Header,
     pub(super) object: json::Object,
     pub(super) spellings: Spellings,
+    /// Only a job that writes a Delta table notes them.
+    pub(super) forms: Forms,
     pub(super) footers: Footers,
     pub(super) far_times: FarTimes,
     /// Only a sample has them.
@@ -77,6 +80,7 @@ impl Findings {
         self.header.merge(later.header);
         self.object.merge(later.object);
         self.spellings.merge(later.spellings);
+        self.forms.merge(&later.forms);
         self.footers.merge(later.footers);
         self.far_times.merge(later.far_times);
         self.name_sets.merge(later.name_sets);

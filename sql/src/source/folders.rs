@@ -16,7 +16,7 @@ use vivat_engine::scalar::Values;
 
 use super::column::Column;
 use super::values::arrow_type;
-use super::{FILE, PlannedFile};
+use super::{FILE, PlannedTable};
 use crate::source::names::FILENAME;
 
 /// The columns that a table has only if a query needs them.
@@ -42,12 +42,12 @@ pub(super) fn add_values(known: &mut FolderValues, path: &str) {
 /// Returns the columns, with a row for each file. A column of the files themselves wins. If a log
 /// states the `partitions`, the names of folders mean nothing.
 pub(super) fn columns(
-    files: &[PlannedFile],
-    earlier: &FolderValues,
+    table: &PlannedTable,
     partitions: Option<&RecordBatch>,
     own: &Schema,
     extra: Extra,
 ) -> Result<RecordBatch, ArrowError> {
+    let files = &table.files;
     let paths = || files.iter().map(|planned| planned.file.display.as_str());
     let mut columns: Vec<(&str, ArrayRef)> = Vec::new();
     let is_new = |name: &str, columns: &[(&str, ArrayRef)]| {
@@ -65,7 +65,7 @@ pub(super) fn columns(
     } else {
         for name in paths().flat_map(folders::names) {
             if is_new(name, &columns) {
-                columns.push((name, column(name, paths(), earlier)?));
+                columns.push((name, column(name, paths(), table)?));
             }
         }
     }
@@ -88,10 +88,13 @@ pub(super) fn columns(
 fn column<'p>(
     name: &str,
     paths: impl Iterator<Item = &'p str>,
-    earlier: &FolderValues,
+    table: &PlannedTable,
 ) -> Result<ArrayRef, ArrowError> {
     let texts: Vec<_> = paths.map(|path| folders::value(path, name)).collect();
-    let mut values = earlier.get(name).cloned().unwrap_or_default();
+    if table.rules.text_folders.contains(name) {
+        return parse(&texts, DataType::Utf8);
+    }
+    let mut values = table.earlier_folders.get(name).cloned().unwrap_or_default();
     texts.iter().for_each(|text| values.add(text));
     let typed = parse(&texts, arrow_type(values.column_type()))?;
     if are_labels(&texts, &typed)? {

@@ -3,71 +3,25 @@
 //! It begins with the names of the files, and learns from [passes](Pass) over them. The first pass
 //! takes a sample. Another reads all values of the columns whose types must be certain.
 
-use std::sync::Arc;
-
-use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use datafusion::common::Statistics;
-use datafusion::common::stats::Precision;
 use vivat_engine::{CancelFlag, EngineError, INSPECTED_BYTES, ResultKind, WholeFile, WholeInput};
 use vivat_shared::attempt::counters;
-use vivat_shared::details::{EmptyInput, Observations, RetypedColumn};
+use vivat_shared::details::{EmptyInput, Observations};
 use vivat_shared::reading::TableFormat;
-use vivat_shared::table_remark::TableRemark;
 
-use super::declared::{with_declared, with_declared_texts};
+use super::inferred::Inferred;
+use super::overrides::Overrides;
 use super::remembered::Remembered;
 use super::settings::Consumer;
-use super::tags::{TextTag, without_values};
+use super::tags::has_tag_within;
 use super::{
     Depth, Findings, Inspection, Pass, Piece, PlannedFile, PlannedTable, Selection, Settings,
-    Sizes, TableKind, Versions, lines, no_table, splits, stated,
+    Sizes, TableKind, Versions, lines, no_table, splits,
 };
 
-/// How many of the columns that some files lack get a remark. Files may differ in hundreds.
-const MISSING_MAX: usize = 3;
 /// The plan opens each file that it cuts. For a pass, it cuts only so many of the largest.
 const CUT_FILES_MAX: u64 = 256;
 /// The first bytes of so many objects are fetched together.
 const FRONTS_AT_ONCE: usize = 32;
-
-/// The columns of a table as a query sees them.
-#[derive(Debug)]
-pub(super) struct Inferred {
-    pub(super) schema: SchemaRef,
-    pub(super) statistics: Statistics,
-    /// The rows that files state, and the remarks on the columns of a text.
-    pub(super) observed: Observations,
-}
-
-impl Inferred {
-    /// Returns a table of about this many rows, by which joins choose their smaller side.
-    pub(super) fn new(columns: Vec<Field>, rows: u64, files: &[WholeFile]) -> Self {
-        let schema = Arc::new(Schema::new(columns));
-        let about = |count: u64| Precision::Inexact(count.try_into().unwrap_or(usize::MAX));
-        let statistics = Statistics::new_unknown(&schema)
-            .with_num_rows(about(rows))
-            .with_total_byte_size(about(files.iter().map(|whole| whole.file.bytes).sum()));
-        Self {
-            schema,
-            statistics,
-            observed: Observations::default(),
-        }
-    }
-
-    fn declare(&mut self, declared: &[Field], format: Option<TableFormat>) {
-        match format {
-            _ if declared.is_empty() => {}
-            Some(TableFormat::Csv | TableFormat::Log) => {
-                self.schema = Arc::new(with_declared(&self.schema, declared));
-            }
-            Some(TableFormat::JsonLines) => {
-                let fields = with_declared_texts(self.schema.fields(), &declared.to_vec().into());
-                self.schema = Arc::new(Schema::new(fields));
-            }
-            Some(_) | None => {}
-        }
-    }
-}
 
 /// An input, while it is looked at.
 pub(crate) struct InspectedInput {
@@ -87,10 +41,7 @@ pub(crate) struct InspectedInput {
     /// The columns whose types come from all values. `None` if there is only a sample.
     certain: Option<Selection>,
     pub(super) found: Inferred,
-    /// The columns that have the types of the table into which they are written.
-    declared: Vec<Field>,
-    /// Those of them that are texts, but look like numbers.
-    retyped: Vec<RetypedColumn>,
+    pub(super) overrides: Overrides,
     kind: TableKind,
     /// For the source of a load: what the earlier loads have found. `findings` includes it.
     pub(super) earlier: Option<Remembered>,
@@ -156,8 +107,7 @@ impl InspectedInput {
             findings: Findings::default(),
             certain: settings.reads_lines().then_some(Selection::All),
             found: lines::found(&files),
-            declared: Vec::new(),
-            retyped: Vec::new(),
+            overrides: Overrides::default(),
             kind: TableKind::Files,
             earlier: None,
             settings,
@@ -268,19 +218,7 @@ impl InspectedInput {
             }
         }
 
-        self.found = self.columns_from(&self.findings)?;
-        Ok(())
-    }
-
-    /// Returns the columns that a query would see with these findings.
-    pub(super) fn columns_from(&self, findings: &Findings) -> Result<Inferred, EngineError> {
-        let mut found = match self.format {
-            Some(format) if format.is_typed() => self.stated_columns(findings)?,
-            Some(_) => self.inferred_columns(findings),
-            None => lines::found(&self.files),
-        };
-        found.declare(&self.declared, self.format);
-        Ok(found)
+        self.find_columns()
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -300,32 +238,8 @@ impl InspectedInput {
         !self.format.is_some_and(TableFormat::is_typed)
     }
 
-    /// Lets these columns of a text be parsed as their types, whatever their values suggest.
-    pub(crate) fn declare(&mut self, columns: Vec<Field>) {
-        let guessed = self.found.schema.clone();
-        self.declared = columns;
-        self.found.declare(&self.declared, self.format);
-
-        let pairs = guessed.fields().iter().zip(self.found.schema.fields());
-        let texts = pairs
-            .filter(|(guess, now)| guess.data_type().is_numeric() && now.data_type().is_string());
-        let names = texts.map(|(guess, _)| RetypedColumn {
-            name: guess.name().clone(),
-        });
-        self.retyped = names.collect();
-    }
-
-    /// Lets a column keep the texts that its files have. Returns true if that changes its type.
-    pub(crate) fn read_as_text(&mut self, column: &str) -> bool {
-        let guessed = self.found.schema.clone();
-        let is_parsed = guessed
-            .field_with_name(column)
-            .is_ok_and(|field| !field.data_type().is_string());
-        if is_parsed {
-            self.declared.push(Field::new(column, DataType::Utf8, true));
-            self.found.declare(&self.declared, self.format);
-        }
-        self.found.schema != guessed
+    pub(super) fn is_delta(&self) -> bool {
+        matches!(self.kind, TableKind::Delta(_))
     }
 
     /// Finds where the files of a text can be split, unless that is known.
@@ -375,6 +289,11 @@ impl InspectedInput {
         self.files.iter().map(|whole| whole.file.bytes).sum()
     }
 
+    /// Returns the number of its records. It is an estimate unless the input is complete.
+    pub(crate) fn rows(&self) -> u64 {
+        self.findings.rows
+    }
+
     pub(crate) fn files(&self) -> &[WholeFile] {
         &self.files
     }
@@ -399,7 +318,7 @@ impl InspectedInput {
         match self.format {
             Some(TableFormat::JsonLines) => findings.object.is_undecided(columns),
             Some(TableFormat::Csv | TableFormat::Log) => {
-                let declared = Selection::from_names(self.declared.iter().map(Field::name));
+                let declared = Selection::from_names(self.overrides.declared_names());
                 findings
                     .header
                     .columns(columns)
@@ -419,10 +338,10 @@ impl InspectedInput {
         self.format == Some(TableFormat::Csv) && columns.all(|(_, values)| values.stays_text())
     }
 
-    /// Returns true if one of these columns has a [`TextTag`].
+    /// Returns true if one of these columns has a [`TextTag`](super::TextTag).
     pub(crate) fn has_tags(&self, columns: &Selection) -> bool {
         let mut fields = self.found.schema.fields().iter();
-        fields.any(|field| columns.has(field.name()) && TextTag::from_field(field).is_some())
+        fields.any(|field| columns.has(field.name()) && has_tag_within(field))
     }
 
     /// Returns true if no later record can add a column.
@@ -440,7 +359,9 @@ impl InspectedInput {
         observed
             .counters
             .insert(counters::MAP_INPUT_BYTES.to_owned(), self.bytes());
-        observed.details.extend(self.retyped.iter().cloned());
+        observed
+            .details
+            .extend(self.overrides.retyped.iter().cloned());
         if let Some(input) = self.display_if_empty()
             && !self.is_result
             && !self.is_source()
@@ -472,6 +393,7 @@ impl InspectedInput {
             is_complete: self.is_complete(),
             kind: self.kind.clone(),
             may_guess: false,
+            rules: self.overrides.for_scans.clone(),
             earlier_folders: Default::default(),
         })
     }
@@ -489,75 +411,4 @@ impl InspectedInput {
             start: 0,
         }
     }
-
-    fn stated_columns(&self, findings: &Findings) -> Result<Inferred, EngineError> {
-        let united = findings.far_times.apply(findings.footers.columns.unite()?);
-        let mut found = stated(united, findings.rows, &self.files);
-        if self.format == Some(TableFormat::Parquet) {
-            let rows = found.statistics.num_rows;
-            found.statistics = findings.footers.statistics.finish(&found.schema, rows);
-        }
-        Ok(found)
-    }
-
-    /// Tells the planner of a column without values, and of strings that look like values.
-    fn with_hints(&self, field: Field, findings: &Findings) -> Field {
-        let is_empty = match findings.header.values(field.name()) {
-            Some(values) => values.is_undecided(),
-            None => !findings.object.has_values(field.name()),
-        };
-        // A load takes the type of such a column from its table.
-        if is_empty && !self.is_source() {
-            without_values(field)
-        } else {
-            findings.spellings.tagged(field)
-        }
-    }
-
-    fn inferred_columns(&self, findings: &Findings) -> Inferred {
-        let consumer = self.settings.consumer;
-        let mut fields = match consumer {
-            _ if self.format == Some(TableFormat::JsonLines) => findings.object.fields(),
-            Consumer::Sql => findings.header.tagged_fields(),
-            Consumer::Batches | Consumer::Program => findings.header.fields(),
-        };
-        if consumer == Consumer::Program {
-            fields = fields.into_iter().map(without_times).collect();
-        }
-        if self.settings.has_hints {
-            fields = fields
-                .into_iter()
-                .map(|field| self.with_hints(field, findings))
-                .collect();
-        }
-        let fields = fields
-            .into_iter()
-            .map(|field| self.settings.columns.field(field));
-
-        let mut found = Inferred::new(fields.collect(), findings.rows, &self.files);
-        let details = &mut found.observed.details;
-        details.extend(findings.header.remark());
-        if consumer == Consumer::Sql && self.format == Some(TableFormat::Csv) {
-            let missing = findings.header.missing();
-            if missing.len() > MISSING_MAX {
-                details.mark_overflow::<TableRemark>();
-            }
-            details.extend(missing.into_iter().take(MISSING_MAX));
-        }
-        found
-    }
-}
-
-/// Makes texts of dates and times, so that they keep their form and their offset.
-pub(super) fn without_times(field: Field) -> Field {
-    let inner = |field: &Field| without_times(field.clone());
-    let data_type = match field.data_type() {
-        DataType::Struct(fields) => {
-            DataType::Struct(fields.iter().map(|field| inner(field)).collect())
-        }
-        DataType::List(item) => DataType::List(inner(item).into()),
-        time if time.is_temporal() => DataType::Utf8,
-        other => other.clone(),
-    };
-    field.with_data_type(data_type)
 }

@@ -5,7 +5,7 @@ use vivat_engine::{EngineError, FileSplit, WholeFile};
 use vivat_shared::details::Observations;
 
 use super::column::Column;
-use super::inspect::Inferred;
+use super::inferred::Inferred;
 use super::text::{Batches, NO_UTF_8};
 
 /// A guess, from which the number of lines is estimated.

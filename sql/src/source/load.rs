@@ -133,7 +133,7 @@ impl InspectedInput {
         };
         earlier.object.add_key(column.name());
         self.findings.object.add_key(column.name());
-        self.found = self.columns_from(&self.findings)?;
+        self.find_columns()?;
         Ok(true)
     }
 

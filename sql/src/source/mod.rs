@@ -9,8 +9,10 @@ mod declared;
 mod delta;
 mod findings;
 mod folders;
+mod forms;
 mod guesses;
 mod half_copied;
+mod inferred;
 mod inspect;
 mod json;
 mod lines;
@@ -19,6 +21,7 @@ mod name_sets;
 pub(crate) mod names;
 mod notes;
 mod options;
+mod overrides;
 mod own;
 mod parquet;
 mod pass;
@@ -59,10 +62,12 @@ pub(crate) use self::declared::{DeclaredColumn, advice, misfit};
 pub(crate) use self::delta::Versions;
 pub(crate) use self::findings::Findings;
 pub(crate) use self::folders::Extra;
+pub(crate) use self::forms::{FieldPath, Form, FormCheck};
 pub(crate) use self::inspect::InspectedInput;
 pub(crate) use self::load::{ChangedColumn, RENAME};
 pub(crate) use self::notes::Notes;
 pub(crate) use self::options::ColumnOptions;
+pub(crate) use self::overrides::{Guess, ScanRules, TextReason};
 pub(crate) use self::own::OwnTable;
 pub(crate) use self::pass::{Depth, Inspection, Pass, Piece};
 pub(crate) use self::refusal::Refusal;
@@ -71,7 +76,7 @@ pub(crate) use self::selection::Selection;
 pub(crate) use self::settings::Settings;
 pub(crate) use self::table::{SampledCounts, Table};
 pub(crate) use self::tags::{
-    Conversion, TextTag, has_no_values, has_tags, inherit_emptiness, json_remark,
+    Conversion, TextTag, day_order, has_no_values, has_tags, inherit_emptiness, json_remark,
 };
 pub(crate) use self::thread::on_thread;
 pub(crate) use crate::errors::no_table;
@@ -99,6 +104,9 @@ pub(crate) struct PlannedTable {
     /// 0.4.0, so the plan of a query stores this beside the table.
     #[serde(skip)]
     pub(crate) may_guess: bool,
+    /// The plan of a query stores these beside the table, too.
+    #[serde(skip)]
+    pub(crate) rules: ScanRules,
     /// The folders of earlier loads. A plan has them from its target.
     #[serde(skip)]
     earlier_folders: folders::FolderValues,
@@ -251,9 +259,9 @@ fn count_records(sums: &mut Counters, rows: u64) {
 }
 
 /// Returns what is known of files that state their columns and the number of their rows.
-fn stated(united: Schema, rows: u64, files: &[WholeFile]) -> inspect::Inferred {
+fn stated(united: Schema, rows: u64, files: &[WholeFile]) -> inferred::Inferred {
     let columns = united.fields().iter().map(|field| Field::clone(field));
-    let mut found = inspect::Inferred::new(columns.collect(), rows, files);
+    let mut found = inferred::Inferred::new(columns.collect(), rows, files);
     found.schema = Arc::new(united);
     found.observed.counters = [(counters::MAP_INPUT_RECORDS.to_owned(), rows)].into();
     found

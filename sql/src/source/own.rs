@@ -8,7 +8,7 @@ use vivat_engine::{CancelFlag, EngineError, FileSplit};
 use vivat_shared::details::Observations;
 
 use super::csv;
-use super::inspect::without_times;
+use super::inferred::without_times;
 use super::pass::RecordCounter;
 use super::spellings::Spellings;
 use super::text::Batches;
@@ -31,6 +31,7 @@ impl OwnTable {
                 &super::Selection::All,
                 &mut RecordCounter::new(&cancel, u64::MAX),
                 &mut Spellings::default(),
+                None,
             )?;
         }
         let fields = header

@@ -172,13 +172,19 @@ impl Pass {
         };
         let mut findings = Findings::default();
         let mut seen = RecordCounter::new(inspection.cancel, records_max);
+        let notes_forms = self.settings.notes_forms;
         let read = if format == TableFormat::JsonLines {
-            findings.object.read(&split, &mut seen)
+            let read = findings.object.read(&split, &mut seen, notes_forms);
+            if notes_forms {
+                findings.forms = findings.object.forms();
+            }
+            read
         } else {
-            let options = &self.settings.columns;
+            let (options, spellings) = (&self.settings.columns, &mut findings.spellings);
+            let forms = notes_forms.then_some(&mut findings.forms);
             findings
                 .header
-                .read(&split, options, columns, &mut seen, &mut findings.spellings)
+                .read(&split, options, columns, &mut seen, spellings, forms)
         };
         findings.object.take_strings(&[], &mut findings.spellings);
 

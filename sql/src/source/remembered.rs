@@ -1,14 +1,17 @@
 //! What the loads of a source have found in its files. A ledger keeps it for the next load.
 //!
 //! Unlike a plan, these bytes outlive a release. A test pins them, so a change to the types in
-//! them needs a new [`FORMAT_VERSION`].
+//! them needs a new [`FORMAT_VERSION`]. The forms follow the other fields: release 0.6.0 ignores
+//! those bytes, and does not write them.
 
 use std::io;
 
 use serde::{Deserialize, Serialize};
 
 use super::folders::FolderValues;
-use super::{Findings, csv, json};
+use super::forms::{Form, Forms};
+use super::values::arrow_type;
+use super::{Findings, Selection, csv, json};
 use crate::types::FileColumns;
 
 const FORMAT_VERSION: u32 = 1;
@@ -20,6 +23,8 @@ pub(super) struct Remembered {
     pub(super) object: json::Object,
     pub(super) stated: FileColumns,
     pub(super) folders: FolderValues,
+    #[serde(skip)]
+    pub(super) forms: Forms,
 }
 
 impl Remembered {
@@ -29,19 +34,42 @@ impl Remembered {
             object: findings.object.clone(),
             stated: findings.footers.columns.clone(),
             folders,
+            forms: findings.forms.remembered(),
         }
     }
 
     pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
-        let bytes = postcard::to_stdvec(&(FORMAT_VERSION, self)).map_err(io::Error::other)?;
+        let stored = (FORMAT_VERSION, self, &self.forms);
+        let bytes = postcard::to_stdvec(&stored).map_err(io::Error::other)?;
         zstd::bulk::compress(&bytes, 3)
     }
 
     /// Returns `None` for another format.
     pub(super) fn decode(packed: &[u8]) -> Option<Self> {
         let bytes = zstd::decode_all(packed).ok()?;
-        let (version, remembered): (u32, Self) = postcard::from_bytes(&bytes).ok()?;
+        let ((version, mut remembered), rest): ((u32, Self), _) =
+            postcard::take_from_bytes(&bytes).ok()?;
+        remembered.forms = if rest.is_empty() {
+            remembered.forms_of_types()
+        } else {
+            postcard::from_bytes(rest).ok()?
+        };
         (version == FORMAT_VERSION).then_some(remembered)
+    }
+
+    /// Returns what the types of an older ledger tell of the forms.
+    fn forms_of_types(&self) -> Forms {
+        let mut types = self.object.types();
+        for (name, values) in self.header.columns(&Selection::All) {
+            if values.kind().is_some() {
+                types.push((vec![name.clone()], arrow_type(values.column_type())));
+            }
+        }
+        let mut forms = Forms::default();
+        for (path, data_type) in types {
+            forms.add(&path, &Form::from_loaded_type(&data_type));
+        }
+        forms
     }
 
     /// Makes findings what they would be if their pass had read the earlier files first.
@@ -50,11 +78,14 @@ impl Remembered {
             header,
             object,
             mut stated,
+            mut forms,
             ..
         } = self.clone();
         findings.header.prepend(header);
         let later = std::mem::replace(&mut findings.object, object);
         findings.object.merge(later);
+        forms.merge(&findings.forms);
+        findings.forms = forms;
 
         // Stated types are no guesses. If they have changed, the casts to the table decide.
         stated.merge(findings.footers.columns.clone());

@@ -20,6 +20,7 @@ use vivat_engine::{
 };
 use vivat_shared::reading::TableFormat;
 
+use super::forms::FormCheck;
 use super::parquet::{LastFooter, Probe};
 use super::{Notes, PlannedTable, Settings, delta, whole};
 use crate::delta::read::{Deletions, Mapping};
@@ -74,6 +75,7 @@ impl Named {
 pub(super) struct Opened {
     pub(super) split: FileSplit,
     pub(super) settings: Arc<Settings>,
+    pub(super) checks: Vec<FormCheck>,
     pub(super) notes: Arc<Notes>,
     /// Its rows go into the job's counters.
     pub(super) is_counted: bool,
@@ -275,6 +277,7 @@ impl<'p> Scan<'p> {
                 row_count,
                 split,
                 settings: named.settings.clone(),
+                checks: named.table.rules.checks.clone(),
                 notes: access.notes.clone(),
                 is_counted: is_counted && !named.table.is_complete && self.0.limit.is_none(),
             })

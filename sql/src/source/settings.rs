@@ -1,6 +1,6 @@
 //! How the files of a table are read: the job's reading flags, and the table's own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use vivat_engine::{Compression, EngineError, ResultKind, WholeFile};
@@ -62,6 +62,12 @@ pub(crate) struct Settings {
     pub(super) history: Option<usize>,
     /// Only a job that removes rows has one.
     pub(crate) damage_limit: Option<DamageLimit>,
+    /// Lines of JSON that are `null` are passed over.
+    pub(crate) skips_null_lines: bool,
+    /// Passes note how the values are written.
+    pub(crate) notes_forms: bool,
+    /// A column or key with one of these names, in lower case, has no type while it has no value.
+    pub(crate) untyped_names: Arc<BTreeSet<String>>,
 }
 
 impl Settings {
@@ -87,6 +93,9 @@ impl Settings {
             version: None,
             history: None,
             damage_limit: None,
+            skips_null_lines: false,
+            notes_forms: false,
+            untyped_names: Arc::default(),
         }
     }
 
@@ -220,6 +229,7 @@ impl Settings {
         Reading {
             table: format.unwrap_or_default(),
             delimiter: self.reading.delimiter.or(of_result),
+            skips_bad: self.skips_null_lines && format == Some(TableFormat::JsonLines),
             ..self.reading.clone()
         }
     }

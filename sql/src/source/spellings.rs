@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use vivat_engine::scalar::{TextColumn, Values, means_missing};
 use vivat_shared::table_remark::{TableRemark, Topic};
 
+use super::forms::Form;
 use super::tags::with_json_remark;
 use super::values::arrow_type;
 
@@ -139,6 +140,9 @@ pub(super) struct JsonTexts {
     /// The first string that is only a text.
     example: Option<String>,
     count: u32,
+    /// A pass takes it out for its own findings.
+    #[serde(skip)]
+    pub(super) form: Form,
 }
 
 impl JsonTexts {

@@ -136,13 +136,7 @@ impl Table {
         let partitions = delta
             .map(|facts| ipc::decode(facts.partitions.clone()))
             .transpose()?;
-        let of_paths = folders::columns(
-            &planned.files,
-            &planned.earlier_folders,
-            partitions.as_ref(),
-            &own,
-            extra,
-        )?;
+        let of_paths = folders::columns(&planned, partitions.as_ref(), &own, extra)?;
         let row = Field::new(ROW, DataType::Int64, false);
         let schema = match (extra, planned.format) {
             (Extra::None | Extra::Filename, _) => TableSchema::builder(own),

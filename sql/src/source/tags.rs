@@ -12,7 +12,8 @@ use vivat_shared::shown::shown;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::column::Column;
-use super::values::arrow_type;
+use super::forms::Form;
+use super::values::{arrow_type, column_type};
 
 /// The texts are, or may be, numbers or dates.
 const VALUES: &str = "vivat:values";
@@ -30,6 +31,10 @@ const EMPTY: &str = "vivat:empty";
 /// The remark on strings of JSON, after the keys that lead to them. It is in the metadata of the
 /// column, because that of an inner field would be a part of the column's type.
 const STRINGS: &str = "vivat:strings";
+/// The notation of dates like `3/4/2026`, if another date of the column has settled it.
+const DAY_ORDER: &str = "vivat:day-order";
+/// The values are plain, and the column is text only because it is read as written.
+const WRITTEN: &str = "vivat:written";
 
 /// Returns the field with what is known about its texts.
 pub(super) fn tagged(field: Field, texts: TextColumn) -> Field {
@@ -79,16 +84,55 @@ pub(super) fn tagged(field: Field, texts: TextColumn) -> Field {
     field.with_metadata(metadata)
 }
 
+/// Returns a text in the place of a guessed field. A query can still compute with its values.
+pub(super) fn as_written(guess: &Field, form: &Form) -> Field {
+    let text = Field::new(guess.name(), DataType::Utf8, true);
+    let notation = match guess.data_type() {
+        number if number.is_numeric() => Notation::DecimalPoint,
+        time if time.is_temporal() => Notation::DayFirst,
+        _ => return text,
+    };
+    let value = notation.plain(&form.example).unwrap_or_default();
+    let texts = TextColumn::Readable {
+        notation,
+        column_type: column_type(guess.data_type()),
+        unit: String::new(),
+        remark: TableRemark::new(Topic::ReadAs, guess.name(), [&form.example, &value]),
+        missing_word: form.missing_word.clone(),
+    };
+    with_fact(tagged(text, texts), WRITTEN.to_owned())
+}
+
+pub(super) fn with_day_order(field: Field, notation: Notation) -> Field {
+    with_fact(field, fact(DAY_ORDER, &json!(notation).to_string()))
+}
+
+/// Returns whether the dates of a text begin with the day or the month, if one of them shows it.
+pub(crate) fn day_order(field: &Field) -> Option<Notation> {
+    let tag = TextTag::from_field(field)?;
+    tag.conversion()?;
+    serde_json::from_str(tag.get(DAY_ORDER)?).ok()
+}
+
 fn fact(topic: &str, value: &str) -> String {
     format!("{topic}{value}")
 }
 
 pub(crate) fn has_tags(fields: &Fields) -> bool {
     fields.iter().any(|field| {
-        TextTag::from_field(field).is_some()
+        has_tag_within(field)
             || has_no_values(field)
             || field.metadata().keys().any(|key| key.starts_with(STRINGS))
     })
+}
+
+/// Returns true if a column has a [`TextTag`], or one of its fields has.
+pub(super) fn has_tag_within(field: &Field) -> bool {
+    match field.data_type() {
+        DataType::Struct(fields) => fields.iter().any(|field| has_tag_within(field)),
+        DataType::List(item) => has_tag_within(item),
+        _ => TextTag::from_field(field).is_some(),
+    }
 }
 
 fn with_fact(field: Field, fact: String) -> Field {
@@ -168,6 +212,11 @@ impl TextTag {
     /// Returns false if the texts merely have blanks around them.
     pub(crate) fn has_values(&self) -> bool {
         self.get(VALUES).is_some()
+    }
+
+    /// Returns true if the column would have its values' type in a query that writes no table.
+    pub(crate) fn is_written(&self) -> bool {
+        self.get(WRITTEN).is_some()
     }
 
     /// Returns true if the column has had no value yet.

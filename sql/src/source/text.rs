@@ -23,6 +23,7 @@ use vivat_engine::{EngineError, FileSplit};
 use vivat_shared::details::Observations;
 use vivat_shared::reading::TableFormat;
 
+use super::forms::FormCheck;
 use super::scan::Opened;
 use super::{ROW, count_records, damage, no_table, on_thread};
 
@@ -46,6 +47,7 @@ pub(super) struct Batches<'b> {
     /// The same as `schema`, with [`ROW`] at its end if the query needs that.
     sent_schema: SchemaRef,
     pub(super) options: Arc<super::ColumnOptions>,
+    pub(super) checks: Vec<FormCheck>,
     offsets: Option<Int64Builder>,
     display: &'b str,
     take: &'b mut dyn FnMut(RecordBatch) -> Result<(), EngineError>,
@@ -73,6 +75,7 @@ impl<'b> Batches<'b> {
             known,
             sent_schema: needed,
             options: Arc::default(),
+            checks: Vec::new(),
             display: &split.whole.file.display,
             take,
             rows_max: BATCH_ROWS,
@@ -184,6 +187,7 @@ impl FileOpener for TextSource {
                 batches.rows_max = source.rows_max;
                 batches.limit = source.limit;
                 batches.options = opened.settings.columns.clone();
+                batches.checks.clone_from(&opened.checks);
                 let read = (source.read)(split, &mut batches).and_then(|sums| {
                     damage::check_split(split, &sums.counters, &opened.settings)?;
                     Ok(sums)

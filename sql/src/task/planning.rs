@@ -5,6 +5,7 @@ use datafusion::common::DataFusionError;
 use vivat_engine::{EngineError, PlanReport, PlanTask, Target, WholeInput};
 use vivat_shared::attempt::counters::MAP_INPUT_BYTES;
 use vivat_shared::details::{AbsentColumn, Details, Observations, TerminalResult, WidenedColumn};
+use vivat_shared::shown::shown;
 use vivat_shared::table_output::Operation;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
@@ -12,13 +13,13 @@ use super::doubts::{Doubts, is_wrong_name};
 use super::load::{LoadPlan, try_logical};
 use super::stored_plan::StoredPlan;
 use super::survey::{Surveyor, Unplanned};
+use crate::as_written::{AsWritten, Next, declare_types};
 use crate::choices::{Samples, Switches};
 use crate::delta;
 use crate::dialect::syntax::{SqlError, TARGET, with_empty_input};
 use crate::dialect::text_values::TextUses;
 use crate::differences::forget_notes;
 use crate::errors::unknown_column;
-use crate::lineage::passed_on;
 use crate::merge::LackingFiles;
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
@@ -84,6 +85,8 @@ pub(super) fn plan(
 
     let mut planner = Planner {
         doubts: Doubts::new(task.reasons, &tables),
+        as_written: AsWritten::new(script, task.setting.cancel),
+        has_lists_as_texts: false,
         script,
         task,
         runtime,
@@ -97,19 +100,17 @@ pub(super) fn plan(
     };
     // The plan runs the subqueries of a condition itself, so no task would check their types.
     planner.doubts.doubts_all |= script.operation().is_some();
-    planner.doubts.doubts_all |= script.counts_bad_records();
+    planner.doubts.doubts_all |=
+        script.counts_bad_records() && planner.tables.iter().any(InspectedInput::may_lose_records);
     planner.check_headers_of_lists()?;
     let absent_keys = planner.check_source()?;
-    if task.target.definition.is_some() && planner.tables.iter().any(InspectedInput::is_text) {
-        let guessed = planner.inputs()?;
-        declare_types(script, &mut planner.tables, &guessed, runtime)?;
-    }
+    planner.declare_types()?;
     let lacking = script
         .merges()
         .then(|| LackingFiles::from_samples(&planner.tables));
     let (plan_inputs, stages) = planner.plan(wanted.parts)?;
     if let Some(lacking) = &lacking {
-        planner.check_query_of_merge(lacking)?;
+        planner.check_query_of_merge(lacking, &stages)?;
     }
     let mut report = planner.report(plan_inputs, &stages)?;
     report.details.extend(versions.chosen);
@@ -151,11 +152,15 @@ struct Planner<'p> {
     surveyor: Surveyor<'p>,
     tables: Vec<InspectedInput>,
     doubts: Doubts,
+    as_written: AsWritten<'p>,
+    /// A condition matches texts with a list whose guessed type is another one.
+    has_lists_as_texts: bool,
     rewritten: Option<RewrittenTable>,
 }
 
 impl Planner<'_> {
-    /// Each turn but the last adds a doubt or makes columns certain, so the loop ends.
+    /// Each turn but the last adds a doubt, makes columns certain or makes texts of some, so the
+    /// loop ends.
     fn plan(&mut self, parts: Parts) -> Result<(PlanInputs, Stages), Unplanned> {
         loop {
             // Other types may lead to uses of further columns by value.
@@ -164,17 +169,19 @@ impl Planner<'_> {
             }
             check_skipped_total(&self.tables)?;
             self.cut()?;
-            let has_retyped = self.retype_lists()?;
-            if self.check_blanks_of_lists()? && !self.doubts.doubts_all {
-                // No scan looks for blanks, so the plan must see all values.
-                self.doubts.doubts_all = true;
-                continue;
+            match self.retype()? {
+                Next::GoOn => {}
+                Next::PlanAgain => continue,
+                Next::ReadAllValues => {
+                    self.doubts.doubts_all = true;
+                    continue;
+                }
             }
             forget_notes();
 
             let inputs = PlanInputs {
                 rewritten: self.rewritten.clone(),
-                subqueries: self.subqueries(has_retyped)?,
+                subqueries: self.subqueries()?,
                 samples: Samples::from_access(self.access()),
                 ..self.inputs()?
             };
@@ -197,6 +204,7 @@ impl Planner<'_> {
                 Err(error) if self.doubts.doubts_all || self.is_certain() => {
                     let uses = self.script.text_values.uses();
                     let error = explained(self.query_error(&error), &uses);
+                    let error = with_written_columns(error, &self.tables);
                     return Err(self.with_widened_columns(error)?.into());
                 }
                 Err(_) => self.doubts.doubts_all = true,
@@ -209,7 +217,7 @@ impl Planner<'_> {
     }
 
     /// See [`PlanInputs::subqueries`].
-    fn subqueries(&self, has_retyped: bool) -> Result<Vec<Vec<u8>>, EngineError> {
+    fn subqueries(&self) -> Result<Vec<Vec<u8>>, EngineError> {
         if self.script.operation().is_none() {
             return Ok(Vec::new());
         }
@@ -228,7 +236,7 @@ impl Planner<'_> {
         runtime
             .wait(answer_subqueries(&logical, &access))?
             .and_then(|answers| {
-                if has_retyped {
+                if self.has_lists_as_texts {
                     check_blanks(&answers)?;
                 }
                 Ok(answers)
@@ -241,20 +249,60 @@ impl Planner<'_> {
             })
     }
 
-    /// Lets `delete` and a merge read as texts the lists that they match with texts. Returns true
-    /// if it has changed a type. Each turn but the last makes a text of one more column.
-    fn retype_lists(&mut self) -> Result<bool, EngineError> {
-        if self.script.operation() != Some(Operation::Delete) && !self.script.merges() {
-            return Ok(false);
-        }
-        let mut has_changed = false;
-        while let Some(logical) = self.logical()?
-            && strict::read_lists_as_texts(logical.query(), &mut self.tables)
-                .map_err(|error| self.runtime.error(&error))?
+    /// Gives the columns that the query passes on into an existing table the types of that table.
+    fn declare_types(&mut self) -> Result<(), EngineError> {
+        if self.task.target.definition.is_none() || !self.tables.iter().any(InspectedInput::is_text)
         {
-            has_changed = true;
+            return Ok(());
         }
-        Ok(has_changed)
+        let (logical, columns) = (self.logical()?, self.target_columns()?);
+        declare_types(logical.as_ref(), &columns, &mut self.tables);
+        // A declared text may stand beside a guessed time now, and the query would have no plan.
+        if let Some(logical) = logical
+            && self.script.writes_delta()
+        {
+            self.as_written
+                .apply(&logical, Some(&columns), &mut self.tables)?;
+        }
+        Ok(())
+    }
+
+    /// Reads as texts the columns whose guessed types would make the job write or remove other rows
+    /// than their texts say.
+    fn retype(&mut self) -> Result<Next, EngineError> {
+        let compares = self.script.merges() || self.script.operation() == Some(Operation::Delete);
+        if !compares && !self.script.writes_delta() {
+            return Ok(Next::GoOn);
+        }
+        let Some(logical) = self.logical()? else {
+            return Ok(Next::GoOn);
+        };
+        let (query, columns) = (logical.query(), self.target_columns()?);
+        let failed = |error| self.runtime.error(&error);
+
+        if compares && strict::read_lists_as_texts(query, &mut self.tables).map_err(failed)? {
+            self.has_lists_as_texts = true;
+            return Ok(Next::PlanAgain);
+        }
+        if self.script.writes_delta() {
+            let table = self.task.target.definition.is_some().then_some(&columns);
+            let next = self.as_written.apply(&logical, table, &mut self.tables)?;
+            if next != Next::GoOn {
+                return Ok(next);
+            }
+        }
+
+        let mut keys = columns.fields().to_vec();
+        keys.retain(|field| self.script.merges_on(field.name()));
+        // No scan looks for blanks, so the plan must see all values.
+        let has_list = compares
+            && strict::check_blanks_of_lists(query, &Schema::new(keys), &self.tables)
+                .map_err(failed)?;
+        Ok(if has_list && !self.doubts.doubts_all {
+            Next::ReadAllValues
+        } else {
+            Next::GoOn
+        })
     }
 
     fn logical(&self) -> Result<Option<Logical>, EngineError> {
@@ -280,30 +328,17 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Returns true if a removal reads a list as texts, and the known values have no blanks.
-    fn check_blanks_of_lists(&self) -> Result<bool, EngineError> {
-        if (self.script.merges() || self.script.operation() == Some(Operation::Delete))
-            && let Some(logical) = self.logical()?
-        {
-            let mut keys = self.target_columns()?.fields().to_vec();
-            keys.retain(|field| self.script.merges_on(field.name()));
-            return strict::check_blanks_of_lists(
-                logical.query(),
-                &Schema::new(keys),
-                &self.tables,
-            )
-            .map_err(|error| self.runtime.error(&error));
-        }
-        Ok(false)
-    }
-
     /// The query of a merge chooses the rows that go, so it is read like the condition of `delete`.
-    fn check_query_of_merge(&self, lacking: &LackingFiles) -> Result<(), EngineError> {
+    fn check_query_of_merge(
+        &self,
+        lacking: &LackingFiles,
+        stages: &Stages,
+    ) -> Result<(), EngineError> {
         // A load without new files has no tables.
-        let Some(logical) = self.logical()? else {
+        let (Some(logical), Some(stages)) = (self.logical()?, &stages.merge) else {
             return Ok(());
         };
-        lacking.check(logical.query(), &self.target_columns()?)?;
+        lacking.check(logical.query(), &self.target_columns()?, &stages.merge)?;
         strict::check(logical.query()).map_err(|error| self.runtime.error(&error))
     }
 
@@ -456,6 +491,7 @@ impl Planner<'_> {
         }
         let details = &mut observed.details;
         details.extend(self.script.text_values.uses().remarks);
+        details.merge(&self.as_written.details());
         // The optimizer has computed the constants.
         details.extend(stages.suspects.remarks());
         if self
@@ -500,43 +536,6 @@ impl Planner<'_> {
     }
 }
 
-/// Gives the columns of texts the types of the Delta table into which the query passes them on.
-fn declare_types(
-    script: &Script,
-    tables: &mut [InspectedInput],
-    guessed: &PlanInputs,
-    runtime: &TaskRuntime<'_>,
-) -> Result<(), EngineError> {
-    let Some(definition) = &guessed.target.definition else {
-        return Ok(());
-    };
-    let columns =
-        delta::write::columns(definition).map_err(|error| runtime.error(&error.into()))?;
-    let logical = runtime.plan(script.logical(guessed))?;
-    let passed_on = logical.map(|logical| passed_on(logical.query(), &columns));
-    for table in tables {
-        let declared = match &passed_on {
-            Ok(all) => all
-                .iter()
-                .filter(|(input, _)| input == table.name())
-                .map(|(_, field)| field.clone())
-                .collect(),
-            // The guesses may be what is wrong with the query, so the names must tell.
-            Err(_) => columns
-                .fields()
-                .iter()
-                // A remembered notation must stay, or `1.200` could be parsed as 1.2.
-                .filter(|field| {
-                    !(table.is_source() && table.has_tags(&Selection::from_names([field.name()])))
-                })
-                .map(|field| (**field).clone())
-                .collect(),
-        };
-        table.declare(declared);
-    }
-    Ok(())
-}
-
 /// Adds to a query's mistake why a column that it needs as a number or a date is text.
 fn explained(mut error: EngineError, uses: &TextUses) -> EngineError {
     let doubt = uses.remarks.iter().find(|remark| {
@@ -547,6 +546,20 @@ fn explained(mut error: EngineError, uses: &TextUses) -> EngineError {
     });
     if let (EngineError::Parameter { detail, .. }, Some(doubt)) = (&mut error, doubt) {
         *detail = format!("{detail}\n{doubt}");
+    }
+    error
+}
+
+/// Adds to a query's mistake which columns are texts only because they are read as written.
+fn with_written_columns(mut error: EngineError, tables: &[InspectedInput]) -> EngineError {
+    if let EngineError::Parameter { detail, .. } = &mut error {
+        for (name, guess) in tables.iter().flat_map(InspectedInput::written_columns) {
+            let name = shown(&name);
+            *detail = format!(
+                "{detail}\n`{name}` is read as text, because {guess} would change it in the table: \
+                 where the query needs its value, write `cast({name} as {guess})`"
+            );
+        }
     }
     error
 }

@@ -100,7 +100,7 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
         ),
         text(
             NEWEST_BY,
-            "for a merge: the column whose greatest value wins among the rows of a key",
+            "for a merge: the columns whose greatest values win among the rows of a key",
         ),
         text(
             DELETE_WHERE,

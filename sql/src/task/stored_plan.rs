@@ -20,7 +20,7 @@ impl StoredPlan {
             .plan_inputs
             .tables
             .iter()
-            .map(|table| (table.samples(), table.may_guess))
+            .map(|table| (table.samples(), table.may_guess, &table.rules))
             .collect();
         stored::encode(&(self, added))
     }
@@ -28,9 +28,11 @@ impl StoredPlan {
     /// Returns `None` if another version has stored it.
     pub(crate) fn decode(packed: &[u8]) -> Option<Self> {
         let (mut stored, added): (Self, Vec<_>) = stored::decode(packed)?;
-        for (table, (samples, may_guess)) in stored.plan_inputs.tables.iter_mut().zip(added) {
+        for (table, (samples, may_guess, rules)) in stored.plan_inputs.tables.iter_mut().zip(added)
+        {
             table.set_samples(samples);
             table.may_guess = may_guess;
+            table.rules = rules;
         }
         Some(stored)
     }

@@ -2,6 +2,7 @@
 //! values of all files, and `conform` gives values a type without changing one of them.
 
 mod conform;
+mod guess;
 pub(crate) mod ipc;
 mod stored;
 pub(crate) mod texts;
@@ -15,6 +16,7 @@ use parquet::errors::ParquetError;
 use parquet::schema::types::{Type, TypePtr};
 
 pub(crate) use self::conform::{conform, strict_cast};
+pub(crate) use self::guess::{guessed_type, with_guess};
 pub(crate) use self::stored::{STORED_BYTES, infinity};
 pub(crate) use self::unite::{FileColumns, common_decimal, counterpart};
 
@@ -99,6 +101,46 @@ pub(crate) fn path_to(outer: &str, name: &str) -> String {
     } else {
         format!("{outer}.{name}")
     }
+}
+
+/// Returns the field that some names lead to, through structs and lists. Of a list, it returns the
+/// items.
+pub(crate) fn leaf_at<'f>(fields: &'f Fields, path: &[String]) -> Option<&'f Field> {
+    let (name, rest) = path.split_first()?;
+    leaf_within(&fields[counterpart(name, &Fields::empty(), fields)?], rest)
+}
+
+/// Does the same for the names that follow a field's own.
+pub(crate) fn leaf_within<'f>(field: &'f Field, path: &[String]) -> Option<&'f Field> {
+    match field.data_type() {
+        DataType::List(item) => leaf_within(item, path),
+        DataType::Struct(fields) if !path.is_empty() => leaf_at(fields, path),
+        _ => path.is_empty().then_some(field),
+    }
+}
+
+/// Returns the fields, with another one in the place of that which [`leaf_at`] finds.
+pub(crate) fn replace_leaf(
+    fields: &Fields,
+    path: &[String],
+    change: &dyn Fn(&Field) -> Field,
+) -> Fields {
+    fn within(field: &Field, path: &[String], change: &dyn Fn(&Field) -> Field) -> Field {
+        let data_type = match field.data_type() {
+            DataType::List(item) => DataType::List(within(item, path, change).into()),
+            DataType::Struct(fields) => DataType::Struct(replace_leaf(fields, path, change)),
+            _ => return change(field).with_name(field.name()),
+        };
+        field.clone().with_data_type(data_type)
+    }
+
+    let mut all = fields.to_vec();
+    if let [name, rest @ ..] = path
+        && let Some(position) = counterpart(name, &Fields::empty(), fields)
+    {
+        all[position] = within(&fields[position], rest, change).into();
+    }
+    all.into()
 }
 
 /// Gets the path of a field that holds no others, and replaces the field.

@@ -316,6 +316,10 @@ impl DeltaTable {
         if let Some(obstacle) = log.obstacle(self.needs()) {
             return Err(self.protected(&obstacle));
         }
+        if let Some(obstacle) = log.obstacle_to_columns(&staged.commit.definition) {
+            self.abandon(staged.own_files());
+            return Err(self.protected(&obstacle));
+        }
         let removed = staged
             .commit
             .rewrite()

@@ -20,6 +20,8 @@ use crate::delta::engine::DeltaEngine;
 use crate::delta::properties::{self, Property};
 
 const LOG_FOLDER: &str = "_delta_log/";
+/// Readers of a change feed add these columns to those of the table.
+const CHANGE_FEED_COLUMNS: [&str; 3] = ["_change_type", "_commit_version", "_commit_timestamp"];
 
 pub(super) struct Log {
     pub(super) folder: Arc<dyn TableFolder>,
@@ -104,6 +106,19 @@ impl DeltaLog for Log {
              --only-new needs a table without that property"
                 .to_owned()
         })
+    }
+
+    fn obstacle_to_columns(&self, definition: &TableDefinition) -> Option<String> {
+        let added = self.definition()?.add_columns(definition).ok()?;
+        let reserved = added
+            .iter()
+            .find(|column| CHANGE_FEED_COLUMNS.contains(&&*column.name.to_lowercase()))?;
+        let action = format!(
+            "rename or exclude `{}`: readers of a change feed add that column, so Vivat cannot \
+             add it to",
+            reserved.name
+        );
+        self.protection(&action, &[TableFeature::ChangeDataFeed])
     }
 
     fn transaction(&self, application: &str) -> io::Result<Option<i64>> {

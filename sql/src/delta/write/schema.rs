@@ -8,7 +8,7 @@ use delta_kernel::snapshot::Snapshot;
 use serde_json::Value;
 use vivat_engine::table_files::TableDefinition;
 
-use crate::types::{common_decimal, decoded, is_uuid, item_of};
+use crate::types::{common_decimal, decoded, guessed_type, is_uuid, item_of};
 
 /// The metadata of a column that describes its type, and so is wrong for another one.
 const TYPE_METADATA: [&str; 3] = [
@@ -20,7 +20,8 @@ const TYPE_METADATA: [&str; 3] = [
 /// Returns a column with the nearest type that Delta has. What it has no type for becomes text.
 pub(crate) fn stored_field(field: &Field) -> Field {
     let field = &decoded(&Fields::from(vec![field.clone()]))[0];
-    let data_type = match field.data_type() {
+    let guessed = guessed_type(field);
+    let data_type = match guessed.as_ref().unwrap_or(field.data_type()) {
         _ if is_uuid(field) => DataType::Utf8,
         DataType::Struct(fields) if !fields.is_empty() => {
             DataType::Struct(fields.iter().map(|field| stored_field(field)).collect())

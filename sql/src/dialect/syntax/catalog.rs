@@ -85,6 +85,13 @@ impl Catalog {
     pub fn take(&mut self, statement: Statement, text: &str) -> Result<Action, SqlError> {
         let refused = |problem: String| SqlError::new(&problem).at(text, statement.start);
         for table in &statement.tables {
+            if table.reader.table.is_some() && self.view(&table.name).is_some() {
+                let problem = format!(
+                    "`{}` is a view: read its files within that view",
+                    table.name
+                );
+                return Err(SqlError::new(&problem).at(text, table.place));
+            }
             match &self.folder {
                 _ if self.knows(table) => {}
                 Some(folder) => self.add(&table.name, &table_pattern(folder, &table.name)),

@@ -28,13 +28,13 @@ const WORDINGS: &[(&str, &str)] = &[
     (r"^`array_(slice|element)` cannot take \(Utf8.*",
         "brackets take a list: write substr(x, 1, 2)"),
     (r".*Cannot access field at argument \d+: type Utf8\w* is not Struct.*",
-        "a text has no fields; a key of JSON is text if it is null in all records: read a file in \
-         which it has a value, too, or leave the field out"),
+        "a text has no fields; a key of JSON is text if its objects are all empty, or if it has \
+         values of several kinds: write json_extract_string(x, 'field')"),
     (r".*only support Literal types for field.*",
         "the offset and the default of a window function must be literals: use coalesce, which \
          also replaces the nulls of the column"),
     (r".*Date part '((?i)century|decade)' not supported.*", "there is no such part: write $1(t)"),
-    (r"^Invalid qualifier (.*)", "there is no table `$1`; unnest($1) gives the fields of a struct"),
+    (r"^Invalid qualifier (.*)", "there is no table or struct `$1`"),
     (r".*Correlated scalar subquery (must be aggregated|can only be used).*", CORRELATED),
     (r".*logical expression (ScalarSubquery|InSubquery|Exists|OuterReference|SetComparison).*",
         CORRELATED),

@@ -14,6 +14,7 @@ pub(crate) mod rewrite;
 mod suspects;
 pub(super) mod tables;
 mod tokens;
+mod untyped;
 mod upkeep;
 
 pub use catalog::{Action, Catalog, Query};
@@ -23,8 +24,10 @@ pub(super) use error::Refusal;
 pub use error::SqlError;
 pub(crate) use parse::{Parsed, check, check_condition, condition, deep_thread, script};
 pub use parse::{Statement, is_complete, statements};
+pub(crate) use readers::Reader;
 pub(crate) use suspects::suspects;
 pub(super) use tables::TableName;
+pub(crate) use untyped::untyped_names;
 pub use upkeep::{History, Restore, RestorePoint, Vacuum};
 pub(crate) use upkeep::{TARGET, condition_text};
 

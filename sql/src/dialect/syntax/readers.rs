@@ -1,7 +1,9 @@
 //! Translates calls of `read`, and of DuckDB's `read_csv`, `read_json` and `read_parquet`, to
-//! inputs with reading flags.
+//! inputs or named tables with reading flags.
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Value};
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Ident, Value,
+};
 
 use super::error::Refusal;
 use crate::source::{ColumnOptions, Settings};
@@ -32,6 +34,8 @@ const FLAGS: [(&str, &str); 5] = [
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Reader {
     pub(super) inputs: Vec<String>,
+    /// The table that it reads instead of inputs, as in `read_csv(feed)`.
+    pub(super) table: Option<Ident>,
     pub(crate) flags: Vec<(String, String)>,
     pub(crate) columns: ColumnOptions,
     /// Names of columns, each with the name of the type that it is cast to.
@@ -70,7 +74,12 @@ impl Reader {
         else {
             return Err(Refusal::new(USAGE));
         };
-        reader.inputs = literals(inputs)?;
+        match inputs {
+            Expr::Identifier(name) if name.quote_style.is_none() => {
+                reader.table = Some(name.clone())
+            }
+            _ => reader.inputs = literals(inputs)?,
+        }
 
         for option in options {
             let (name, value) = named(option).ok_or_else(|| Refusal::new(USAGE))?;
@@ -80,6 +89,11 @@ impl Reader {
             .with(&reader.flags)
             .map_err(Refusal::new)?;
         Ok(Some(reader))
+    }
+
+    /// Returns true if both make the same columns of the same files.
+    pub(crate) fn reads_like(&self, other: &Self) -> bool {
+        (&self.flags, &self.columns) == (&other.flags, &other.columns)
     }
 
     fn set(&mut self, flag: &str, value: &str) {

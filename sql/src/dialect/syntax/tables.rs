@@ -32,6 +32,11 @@ impl TableName {
     pub(crate) fn is_input(&self) -> bool {
         !self.reader.inputs.is_empty()
     }
+
+    /// Returns true if it is the job's table of this name. Only an input keeps its letter case.
+    pub(crate) fn is_called(&self, name: &str) -> bool {
+        self.name == name || !self.is_input() && self.name.to_lowercase() == name.to_lowercase()
+    }
 }
 
 /// Returns the tables, except those of `with`. Replaces each call of `read` by a name.
@@ -54,7 +59,10 @@ struct Finder {
 
 impl Finder {
     fn take_factor(&mut self, factor: &mut TableFactor) -> Result<(), Refusal> {
-        let TableFactor::Table { name, args, .. } = factor else {
+        let TableFactor::Table {
+            name, args, alias, ..
+        } = factor
+        else {
             return Ok(());
         };
         let function = name.0.first().and_then(ObjectNamePart::as_ident);
@@ -68,18 +76,41 @@ impl Finder {
             return Ok(());
         };
 
+        let own = match &reader.table {
+            Some(table) if self.is_common(&table.value, span.start) => {
+                return Err(placed(Refusal::new(format!(
+                    "`{function}` reads files, and `{table}` is a query: call it within that query"
+                ))));
+            }
+            Some(table) => {
+                // The subquery of the casts must have the table's name.
+                alias.get_or_insert_with(|| build::alias(table.clone()));
+                table.clone()
+            }
+            None => {
+                let name = name_of(&reader, &function, &given.args);
+                Ident::with_quote_and_span(INPUT_QUOTE, span, name)
+            }
+        };
         let table = TableName {
-            name: name_of(&reader, &function, &given.args),
+            name: own.value.clone(),
             reader,
             place: span.start,
         };
-        *name = Ident::with_quote_and_span(INPUT_QUOTE, span, &table.name).into();
+        *name = own.into();
         *args = None;
         if !table.reader.types.is_empty() {
             cast_columns(factor, &table.reader).map_err(placed)?;
         }
         self.tables.push(table);
         Ok(())
+    }
+
+    /// Returns true if a name at some place means a table of `with`.
+    fn is_common(&self, name: &str, place: Location) -> bool {
+        let lower = name.to_lowercase();
+        let mut common = self.common.iter().flatten();
+        common.any(|(known, from)| *known == lower && *from <= place)
     }
 
     fn add(&mut self, name: &ObjectName) {
@@ -90,9 +121,7 @@ impl Finder {
         let name = parts.map(|part| part.value.as_str()).collect::<Vec<_>>();
         let (name, place) = (name.join("."), first.span.start);
         let is_input = first.quote_style == Some(INPUT_QUOTE);
-        let lower = name.to_lowercase();
-        let mut common = self.common.iter().flatten();
-        if is_input || !common.any(|(known, from)| *known == lower && *from <= place) {
+        if is_input || !self.is_common(&name, place) {
             self.tables.push(TableName {
                 reader: Reader {
                     inputs: is_input.then(|| name.clone()).into_iter().collect(),

@@ -108,6 +108,9 @@ impl Scope<'_> {
                 self.compare_with_rows(&mut test.expr, &mut test.subquery, usage)?;
             }
             Expr::Cast(cast) => self.as_type(&mut cast.expr, cast.field.data_type()),
+            Expr::TryCast(cast) if self.tag(&cast.expr).is_some_and(|tag| tag.is_written()) => {
+                self.as_type(&mut cast.expr, cast.field.data_type());
+            }
             Expr::Case(case) => passed_on = self.case(case),
             Expr::ScalarFunction(call) => {
                 passed_on = self
@@ -350,7 +353,9 @@ impl Scope<'_> {
             return;
         };
         let conversion = tag.conversion();
-        if is_value(target) && conversion.is_none_or(|conversion| conversion.goes_with(target)) {
+        let fits =
+            tag.is_written() || conversion.is_none_or(|conversion| conversion.goes_with(target));
+        if is_value(target) && fits {
             self.by_value(operand);
         }
     }

@@ -45,7 +45,10 @@ fn value_operands(expression: &mut ast::Expr) -> Vec<&mut ast::Expr> {
         }
         | ast::Expr::Extract { expr, .. }
         | ast::Expr::Ceil { expr, .. }
-        | ast::Expr::Floor { expr, .. } => vec![expr],
+        | ast::Expr::Floor { expr, .. }
+        | ast::Expr::AtTimeZone {
+            timestamp: expr, ..
+        } => vec![expr],
         ast::Expr::Function(ast::Function {
             name,
             args: ast::FunctionArguments::List(list),

@@ -244,6 +244,9 @@ impl<'t> MergeTask<'t> {
             while let Some(keys) = old.try_next().await? {
                 out.write(&matcher.remove_old(&keys)?)?;
             }
+            if let Some(disagreement) = matcher.into_disagreement() {
+                local.access.notes.tell(&disagreement);
+            }
         }
         Ok(out.rows)
     }

@@ -22,6 +22,7 @@ pub(crate) mod scopes;
 mod select;
 mod shadowed;
 pub(super) mod statements;
+mod struct_fields;
 mod summarize;
 mod using;
 pub(crate) mod volatile;

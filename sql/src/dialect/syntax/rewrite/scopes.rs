@@ -1,5 +1,5 @@
 //! The rewrites that must know the columns of `from`: joins with `using`, `order by all`,
-//! `summarize`, and names that an item of the same `select` has given.
+//! `summarize`, `after.*` of a struct, and names that an item of the same `select` has given.
 //!
 //! DataFusion tells the columns, by planning `select *` over the same tables. That is asked only
 //! where one of these rewrites may apply.
@@ -18,7 +18,7 @@ use super::aliases::{Aliases, COPIED_NODES_MAX};
 use super::replacer::replace_names;
 use super::summarize::{SUMMARIZED, summarize};
 use super::volatile::relations;
-use super::{build, naming, shadowed, using};
+use super::{build, naming, shadowed, struct_fields, using};
 use crate::dialect::rules::relations::FIRST_TERM;
 use crate::dialect::walk::{self, VisitorMut};
 
@@ -158,6 +158,24 @@ impl Scopes<'_> {
         Ok(())
     }
 
+    fn expand_structs(&self, select: &mut Select) -> Result<()> {
+        if !struct_fields::may_have_struct(select) {
+            return Ok(());
+        }
+        let describe = |item| {
+            let mut query = build::query("select 1", &[]);
+            if let SetExpr::Select(alone) = query.body.as_mut() {
+                alone.projection = vec![item];
+                alone.from.clone_from(&select.from);
+            }
+            self.columns_of(query)
+        };
+        if let Some(items) = struct_fields::expand(&select.projection, &describe)? {
+            select.projection = items;
+        }
+        Ok(())
+    }
+
     fn resolve_having(&self, select: &mut Select) {
         let mut having = select.having.clone();
         let is_column = |name: &str| self.may_have_column(select, name);
@@ -211,6 +229,7 @@ impl Scopes<'_> {
     fn body(&self, body: &mut SetExpr, order_by: &mut Option<OrderBy>) -> Result<()> {
         match body {
             SetExpr::Select(select) => {
+                self.expand_structs(select)?;
                 self.resolve_having(select);
                 let describe = |tables: Vec<TableFactor>| {
                     let unjoined = |relation| TableWithJoins {

@@ -1,0 +1,128 @@
+//! The details about the keys and versions in a feed of changes.
+
+use prost::Message;
+
+use super::{Detail, Rule};
+use crate::shown::shorten;
+
+const TEXT_BYTES_MAX: usize = 60;
+
+fn short(text: &str) -> String {
+    let mut text = text.to_owned();
+    shorten(&mut text, TEXT_BYTES_MAX);
+    text
+}
+
+/// A column of an input that is read as text, because its guessed type would change a key.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct TextKey {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// One of its texts.
+    #[prost(string, tag = "2")]
+    pub example: String,
+    /// Another text of the same value. It is empty if the key is a text that the query makes.
+    #[prost(string, tag = "3")]
+    pub other: String,
+}
+
+impl TextKey {
+    /// Returns the detail, with long texts shortened.
+    #[must_use]
+    pub fn new(name: &str, [example, other]: [&str; 2]) -> Self {
+        Self {
+            name: short(name),
+            example: short(example),
+            other: short(other),
+        }
+    }
+}
+
+impl Detail for TextKey {
+    const KIND: &'static str = "keys-that-stay-text";
+    const RULE: Rule = Rule::list(8);
+
+    fn key(&self) -> String {
+        self.name.clone()
+    }
+}
+
+/// A key whose values have several spellings, which the table does not tell apart.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct JoinedKeys {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// One of its texts.
+    #[prost(string, tag = "2")]
+    pub example: String,
+    /// Its type in the table. It is empty if that is a text of values that earlier loads printed.
+    #[prost(string, tag = "3")]
+    pub data_type: String,
+}
+
+impl JoinedKeys {
+    /// Returns the detail, with long texts shortened.
+    #[must_use]
+    pub fn new(name: &str, example: &str, data_type: &str) -> Self {
+        Self {
+            name: short(name),
+            example: short(example),
+            data_type: short(data_type),
+        }
+    }
+}
+
+impl Detail for JoinedKeys {
+    const KIND: &'static str = "joined-keys";
+    const RULE: Rule = Rule::list(8);
+
+    fn key(&self) -> String {
+        self.name.clone()
+    }
+}
+
+/// Two texts in a column of `--newest-by` whose order as numbers is the other one.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct TextOrder {
+    /// The name of the column.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The greater text, which is the smaller number.
+    #[prost(string, tag = "2")]
+    pub winner: String,
+    /// The other text.
+    #[prost(string, tag = "3")]
+    pub loser: String,
+}
+
+impl TextOrder {
+    /// Returns the detail, with long texts shortened.
+    #[must_use]
+    pub fn new(name: &str, [winner, loser]: [&str; 2]) -> Self {
+        Self {
+            name: short(name),
+            winner: short(winner),
+            loser: short(loser),
+        }
+    }
+}
+
+impl Detail for TextOrder {
+    const KIND: &'static str = "orders-of-texts";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// The lines of JSON that are `null`, and that a query has passed over.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct NullLines {
+    /// How many.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+}
+
+impl Detail for NullLines {
+    const KIND: &'static str = "null-lines";
+    const RULE: Rule = Rule::SUM;
+}
