@@ -7,7 +7,7 @@ use std::fmt::Debug;
 use std::io;
 use std::sync::{Arc, OnceLock};
 
-use vivat_shared::details::StaleLedger;
+use vivat_shared::details::{ColumnSpelling, StaleLedger};
 
 use crate::delta_restore::LogRestore;
 use crate::delta_upkeep::LogUpkeep;
@@ -60,6 +60,8 @@ pub struct Commit {
     pub planned: Option<u64>,
     /// The query has read the table, so the new rows may depend on any of the old ones.
     pub reads_table: bool,
+    /// How the query has spelled the values within its texts.
+    pub spellings: Vec<ColumnSpelling>,
     /// The files that it removes.
     pub removes: Removes,
     /// The new files.

@@ -30,14 +30,12 @@ from vivat.command import binary
 GATE_SEEDS = [1, 3, 5, 7, 14, 38, 81, 106, 121, 188, 327, 129, 275, 365]
 REFUSALS_MAX = 5
 SHRINKING_TRIES_MAX = 60
+REMARKS = ["joined-keys", "null-lines", "text-key", "text-order"]
 # A long run must meet each of these.
 OUTCOMES = [
     "key has a guessed type",
     "key is text",
-    "remark: joined-keys",
-    "remark: null-lines",
-    "remark: text-key",
-    "remark: text-order",
+    *(f"remark: {code}" for code in REMARKS),
     "advice: correct the input",
     "advice: load anew",
     "advice: parse dates",
@@ -179,8 +177,7 @@ class Mirror:
     def run(self, files: list[list[Change]]) -> None:
         self.files += files
         said = self.load()
-        for name in OUTCOMES:
-            self.counts[name] += f'"{name.removeprefix("remark: ")}"' in said
+        self.counts.update(f"remark: {code}" for code in REMARKS if f'"{code}"' in said)
         changes = [change for file in self.files[self.loaded :] for change in file]
         if not (self.folder / "lake/_delta_log/00000000000000000000.json").exists():
             # Without a row, a load creates no table, and leaves its files for the next.

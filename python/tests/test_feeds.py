@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -107,10 +108,76 @@ def test_warnings_are_printed_under_quiet_and_only_if_something_may_be_wrong() -
     assert "`007`" in said and "`9999` counts as newer than `10000`" in said
 
 
-def test_nan_of_the_table_is_the_oldest_version() -> None:
-    create(id=[1], v=[float("nan")], w=["n/a"])
-    write("select 1 as id, 5 as v, 'b' as w", "--merge-on=id", "--newest-by=v", "--newest-by=w")
-    assert column("v") == [5]
+@pytest.mark.parametrize(("old", "new"), [(float("nan"), 5), slow("n/a", "b")])
+def test_nan_of_the_table_is_the_oldest_version(old: object, new: object) -> None:
+    create(id=[1], u=[1], v=[old])
+    write(f"select 1 as id, 1 as u, {new!r} as v", "--merge-on=id", "--newest-by=u,v")
+    assert column("v") == [new]
+
+
+def test_newest_of_two_texts_wins() -> None:
+    older = ["Sep 2026", "9/2026", "Sep-2026", "2026-9", "10.11.12", "1-2-10", "10.0.1904"]
+    newer = ["Oct 2026", "10/2026", "Oct-2026", "2026-10", "10.11.13", "1-2-11", "10.1.1904"]
+    create(id=range(len(older)), v=older)
+    for versions in (newer, older):
+        rows = ", ".join(map(str, enumerate(versions)))
+        write(f"from (values {rows}) t(id, v)", "--merge-on=id", "--newest-by=v")
+        assert column("v") == sorted(newer)
+
+
+def test_positions_of_a_log_that_are_ordered_as_texts_get_a_warning() -> None:
+    create(id=[1], v=["0/FFFFFF"])
+    said = write("select 1 as id, '0/1000000' as v", "--merge-on=id", "--newest-by=v", "-q")
+    assert "`0/FFFFFF` counts as newer than `0/1000000`" in said
+
+
+def pretend_release(release: str, version: int) -> None:
+    """Makes a commit look like one of a release that recorded no spellings."""
+    commit = Path(f"lake/_delta_log/{version:020}.json")
+    first, rest = commit.read_text().split("\n", 1)
+    info = json.loads(first)["commitInfo"] | {"engineInfo": f"Vivat/{release}"}
+    info.pop("vivatPrintedColumns", None)
+    commit.write_text(json.dumps({"commitInfo": info}) + "\n" + rest)
+
+
+@pytest.mark.parametrize("release", [None, "0.6.0"])
+def test_merge_prints_a_key_as_the_job_that_has_filled_its_table(release: str | None) -> None:
+    Path("feed/1.csv").write_text("t,code\n2026-01-01 10:00:00,1.1\n2026-01-01 10:00:00,2.25\n")
+    query = "select t || '/' || code as k from 'feed'"
+    write(query)
+    if release:
+        pretend_release(release, 0)
+    for _ in range(2):
+        assert "`1.1` in the form of their guessed type" in write(query, "--merge-on=k", "-q")
+        assert column("k") == ["2026-01-01T10:00:00/1.10", "2026-01-01T10:00:00/2.25"]
+
+    write("select 'other' as k", "--overwrite")
+    write(query, "--merge-on=k")
+    assert column("k") == ["2026-01-01 10:00:00/1.1", "2026-01-01 10:00:00/2.25", "other"]
+
+
+def test_one_commit_of_an_older_release_does_not_change_the_spelling_of_keys() -> None:
+    Path("feed/1.csv").write_text("code\n1.1\n2.25\n")
+    query = "select 'a' || code as k from 'feed'"
+    write(query, "--merge-on=k")
+    write("select 'b' as k", "--append")
+    pretend_release("0.6.0", 1)
+    write(query, "--merge-on=k")
+    assert column("k") == ["a1.1", "a2.25", "b"]
+
+
+def test_cast_to_text_changes_no_other_part_of_a_plain_write() -> None:
+    Path("c.csv").write_text("p\n1.1\n1.10\nNA\n")
+    write("select cast(p as text) as t, count(*) as n from 'c.csv' where p is not null group by p")
+    assert (column("t"), column("n")) == (["1.10"], [2])
+
+
+def test_key_keeps_its_spelling_behind_lists_and_is_refused_behind_json() -> None:
+    Path("c.csv").write_text("code\n1.1\n1.10\n")
+    said = write("select md5(to_json({'c': code})) as k from 'c.csv'", "--merge-on=k", code=2)
+    assert "`cast(code as text)`" in said
+    write("select list_reverse([code])[1] as k from 'c.csv'", "--merge-on=k")
+    assert column("k") == ["1.1", "1.10"]
 
 
 def test_advice_for_a_null_key_keeps_the_deletes() -> None:

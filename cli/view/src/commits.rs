@@ -1,8 +1,8 @@
 //! Makes sentences of what a job has done to its Delta table.
 
 use vivat_shared::details::{
-    AddedColumn, Details, DroppedPartitions, ExtraColumn, JoinedKeys, StaleLedger, StaleReason,
-    TableCommit, TextKey, TextOrder, UnstoredColumn,
+    AddedColumn, Details, DroppedPartitions, ExtraColumn, JoinedKeys, PrintedKey, StaleLedger,
+    StaleReason, TableCommit, TextKey, TextOrder, UnstoredColumn,
 };
 use vivat_shared::view::{JobState, JobView};
 
@@ -89,17 +89,20 @@ pub fn key_warnings(job: &JobView) -> Vec<Remark> {
         data_type,
     } in job.details.all()
     {
-        let cause = if data_type.is_empty() {
-            "the query prints its values as the loads of an earlier release have".to_owned()
-        } else {
-            format!("it is {data_type} in the table")
-        };
         let text = format!(
             "the key `{name}` has values like `{example}` that may be written in two ways. Both \
-             are one key, because {cause}: if that is right, cast the column to its type; if not, \
-             cast it to text, and load the files into a new table"
+             are one key, because it is {data_type} in the table: if that is right, cast the \
+             column to its type; if not, cast it to text, and load the files into a new table"
         );
         remarks.push(Remark::new("joined-keys", text));
+    }
+    for PrintedKey { name, example } in job.details.all() {
+        let text = format!(
+            "the key `{name}` has values like `{example}` in the form of their guessed type, as \
+             the table has them. Other files may get another form: to fix it, cast the value to \
+             its type; to keep the texts, merge the files into a new table"
+        );
+        remarks.push(Remark::new("printed-key", text));
     }
     if let Some(TextOrder {
         name,

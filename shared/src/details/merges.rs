@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use super::{Detail, Rule};
+use super::{Detail, Rule, Scope};
 use crate::shown::shorten;
 
 const TEXT_BYTES_MAX: usize = 60;
@@ -57,7 +57,7 @@ pub struct JoinedKeys {
     /// One of its texts.
     #[prost(string, tag = "2")]
     pub example: String,
-    /// Its type in the table. It is empty if that is a text of values that earlier loads printed.
+    /// Its type in the table.
     #[prost(string, tag = "3")]
     pub data_type: String,
 }
@@ -80,6 +80,58 @@ impl Detail for JoinedKeys {
 
     fn key(&self) -> String {
         self.name.clone()
+    }
+}
+
+/// A key in which a merge has changed a value, to match the keys that its table has.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct PrintedKey {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// One of the values, as it is written.
+    #[prost(string, tag = "2")]
+    pub example: String,
+}
+
+impl PrintedKey {
+    /// Returns the detail, with long texts shortened.
+    #[must_use]
+    pub fn new(name: &str, example: &str) -> Self {
+        Self {
+            name: short(name),
+            example: short(example),
+        }
+    }
+}
+
+impl Detail for PrintedKey {
+    const KIND: &'static str = "printed-keys";
+    const RULE: Rule = Rule::list(8);
+
+    fn key(&self) -> String {
+        self.name.clone()
+    }
+}
+
+/// How a query has spelled the numbers and times within a text like `shop || '/' || code`. Its
+/// commit records that, so that later merges spell them in the same way.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ColumnSpelling {
+    /// The name of the table's column.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// True if as their guessed types print them, and false if as they are written.
+    #[prost(bool, tag = "2")]
+    pub is_printed: bool,
+}
+
+impl Detail for ColumnSpelling {
+    const KIND: &'static str = "spellings-of-columns";
+    const RULE: Rule = Rule::list(32).with_scope(Scope::Job);
+
+    fn key(&self) -> String {
+        format!("{:08x}", crc32c::crc32c(self.name.as_bytes()))
     }
 }
 

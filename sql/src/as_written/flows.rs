@@ -13,14 +13,14 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, LogicalPlan, MaterializedCteId, MaterializedCtePlan, Operator, TableScan,
-    Unnest,
+    Cast, Expr, ExprSchemable, LogicalPlan, MaterializedCteId, MaterializedCtePlan, Operator,
+    TableScan, TryCast, Unnest,
 };
 
 use crate::inspect::pinned;
 use crate::lineage::{Origin, input_name, origin};
 use crate::source::FieldPath;
-use crate::types::leaf_within;
+use crate::types::{leaf_paths, leaf_within};
 
 /// The functions that return their first argument, or some of its items.
 const PASSING_FIRST: [&str; 11] = [
@@ -41,14 +41,7 @@ const PASSING_ANY: [&str; 4] = ["array_concat", "coalesce", "make_array", "nvl"]
 /// The functions that choose an argument by its value.
 const ORDERING: [&str; 4] = ["greatest", "least", "max", "min"];
 /// The functions that make a text of a value, and not of its spelling.
-const FORMATTING: [&str; 6] = [
-    "arrow_typeof",
-    "chr",
-    "date_format",
-    "format",
-    "to_char",
-    "to_hex",
-];
+const FORMATTING: [&str; 5] = ["arrow_typeof", "chr", "date_format", "to_char", "to_hex"];
 
 /// A column of an input, or a field within it.
 #[derive(Debug)]
@@ -118,8 +111,8 @@ impl Route {
 struct Tracer<'p> {
     is_key: bool,
     flows: Vec<Flow>,
-    /// The flow of each operand that is printed.
-    printed: HashMap<*const Expr, usize>,
+    /// The flow of each operand that is printed, or of each field within it.
+    printed: HashMap<(*const Expr, FieldPath), usize>,
     /// The plans of the materialized tables.
     common: HashMap<MaterializedCteId, &'p LogicalPlan>,
     /// The operators whose columns a subquery can name.
@@ -230,27 +223,13 @@ impl<'p> Tracer<'p> {
                     self.expression(result, input, route);
                 }
             }
-            Expr::Cast(cast) => {
-                let target = leaf_within(&cast.field, &route.path);
-                self.cast(
-                    &cast.expr,
-                    target.map(|leaf| leaf.data_type()),
-                    input,
-                    route,
-                );
-            }
-            Expr::TryCast(cast) => {
-                let target = leaf_within(&cast.field, &route.path);
-                self.cast(
-                    &cast.expr,
-                    target.map(|leaf| leaf.data_type()),
-                    input,
-                    route,
-                );
+            Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
+                let target = leaf_within(field, &route.path);
+                self.cast(expr, target.map(|leaf| leaf.data_type()), input, route);
             }
             Expr::BinaryExpr(binary) if binary.op == Operator::StringConcat && self.is_key => {
-                self.print(&binary.left, input, Vec::new());
-                self.print(&binary.right, input, Vec::new());
+                self.print(&binary.left, input, Route::default());
+                self.print(&binary.right, input, Route::default());
             }
             Expr::ScalarFunction(call) if self.structs(call, input, route) => {}
             call @ Expr::ScalarFunction(ScalarFunction { func, args }) => {
@@ -280,7 +259,7 @@ impl<'p> Tracer<'p> {
         route: &Route,
     ) {
         if target.is_some_and(DataType::is_string) {
-            self.print(operand, input, route.path.clone());
+            self.print(operand, input, Route::default().within(route.path.clone()));
         } else if self.is_key {
             self.expression(operand, input, &Route::default());
         }
@@ -337,10 +316,12 @@ impl<'p> Tracer<'p> {
             _ if PASSING_FIRST.contains(&name) => arguments.iter().take(1).collect(),
             _ if PASSING_ANY.contains(&name) || orders => arguments.iter().collect(),
             _ if self.is_key && !FORMATTING.contains(&name) && gives_text(call, input) => {
-                for argument in arguments {
-                    self.print(argument, input, Vec::new());
-                }
-                return;
+                return self.print_arguments(name, arguments, input);
+            }
+            // Such a function sorts, cuts or joins lists.
+            _ if self.is_key && is_list(call, input) => {
+                let lists = arguments.iter();
+                lists.filter(|argument| is_list(argument, input)).collect()
             }
             _ => return self.compute(call, input),
         };
@@ -349,12 +330,27 @@ impl<'p> Tracer<'p> {
         }
     }
 
+    fn print_arguments(&mut self, name: &str, arguments: &'p [Expr], input: &'p LogicalPlan) {
+        for argument in arguments {
+            let data_type = argument.get_type(input.schema()).unwrap_or(DataType::Null);
+            for path in leaf_paths(&data_type) {
+                let route = Route {
+                    flow: None,
+                    path,
+                    // It would put quotes around a number that is read as written.
+                    is_by_value: name == "to_json",
+                };
+                self.print(argument, input, route);
+            }
+        }
+    }
+
     /// Begins the flow into an operand of which the query makes a text.
-    fn print(&mut self, operand: &'p Expr, input: &'p LogicalPlan, path: FieldPath) {
+    fn print(&mut self, operand: &'p Expr, input: &'p LogicalPlan, mut route: Route) {
         let flows = &mut self.flows;
         let flow = *self
             .printed
-            .entry(std::ptr::from_ref(operand))
+            .entry((std::ptr::from_ref(operand), route.path.clone()))
             .or_insert_with(|| {
                 flows.push(Flow {
                     sources: Vec::new(),
@@ -362,11 +358,7 @@ impl<'p> Tracer<'p> {
                 });
                 flows.len() - 1
             });
-        let route = Route {
-            flow: Some(flow),
-            path,
-            is_by_value: false,
-        };
+        route.flow = Some(flow);
         self.expression(operand, input, &route);
     }
 
@@ -379,6 +371,11 @@ impl<'p> Tracer<'p> {
             });
         }
     }
+}
+
+fn is_list(expression: &Expr, input: &LogicalPlan) -> bool {
+    let data_type = expression.get_type(input.schema());
+    data_type.is_ok_and(|data_type| crate::types::item_of(&data_type).is_some())
 }
 
 fn gives_text(call: &Expr, input: &LogicalPlan) -> bool {

@@ -7,27 +7,32 @@
 //! | are a key of a new table | make one value of two texts | the same |
 //! | are a key that has another type in the table | do that | the type decides, with a remark |
 //!
-//! In all other cases the guess stays. A plan may know only a sample, so it tells the scans what it
-//! has concluded. If they meet a value of another form, the query is planned again.
+//! In all other cases the guess stays. It also stays within a key that the table has in its printed
+//! [`spelling`], and behind a cast in a job that is neither a merge nor a load.
+//!
+//! A plan may know only a sample, so it tells the scans what it has concluded. If they meet a value
+//! of another form, the query is planned again.
 
 mod collisions;
 mod flows;
+mod spelling;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema};
-use vivat_engine::{CancelFlag, EngineError};
-use vivat_shared::details::{Details, JoinedKeys, TextKey};
+use vivat_engine::{CancelFlag, EngineError, WholeInput};
+use vivat_shared::details::{Details, JoinedKeys, PrintedKey, TextKey};
 use vivat_shared::shown::{shown, thousands};
 
 use self::flows::{Flow, Source, flows};
+use self::spelling::Spellings;
 use crate::delta::write::stored_field;
 use crate::dialect::syntax::SqlError;
 use crate::lineage::passed_on;
 use crate::plan::logical::Logical;
 use crate::plan::script::Script;
-use crate::source::{FieldPath, Form, FormCheck, Guess, InspectedInput, Selection, TextReason};
-use crate::types::{counterpart, leaf_within, sql_name};
+use crate::source::{Form, FormCheck, Guess, InspectedInput, Selection, TextReason};
+use crate::types::{counterpart, leaf_paths, leaf_within, sql_name};
 
 /// What a plan must do after [`AsWritten::apply`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +51,9 @@ pub(crate) struct AsWritten<'a> {
     cancel: &'a CancelFlag,
     /// The keys that are read as written, by the names of their sources.
     text_keys: BTreeMap<String, TextKey>,
-    joined_keys: Vec<JoinedKeys>,
+    /// The warnings about the last plan.
+    warnings: Details,
+    spellings: Spellings<'a>,
     /// The keys whose texts have all been compared, and are different values.
     distinct_keys: BTreeSet<String>,
 }
@@ -68,6 +75,13 @@ struct Guessed<'f> {
     guess: Guess,
 }
 
+impl Guessed<'_> {
+    fn is_changed_by_printing(&self) -> bool {
+        let guess = &self.guess;
+        !guess.is_written && !guess.form.is_printed_by(&guess.data_type)
+    }
+}
+
 /// What one application has found so far.
 struct Turn<'i> {
     inputs: &'i mut [InspectedInput],
@@ -79,20 +93,23 @@ struct Turn<'i> {
 }
 
 impl<'a> AsWritten<'a> {
-    pub(crate) fn new(script: &'a Script, cancel: &'a CancelFlag) -> Self {
+    /// `log` is that of the table, if the job removes files from it.
+    pub(crate) fn new(script: &'a Script, log: Option<WholeInput>, cancel: &'a CancelFlag) -> Self {
         Self {
             script,
             cancel,
             text_keys: BTreeMap::new(),
-            joined_keys: Vec::new(),
+            warnings: Details::default(),
+            spellings: Spellings::new(log, cancel),
             distinct_keys: BTreeSet::new(),
         }
     }
 
-    /// Returns what the user must know of the keys.
+    /// Returns what the user and the commit must know of the keys.
     pub(crate) fn details(&self) -> Details {
         let mut details = Details::from_iter(self.text_keys.values().cloned());
-        details.extend(self.joined_keys.iter().cloned());
+        details.merge(&self.warnings);
+        details.extend(self.spellings.details());
         details
     }
 
@@ -103,7 +120,8 @@ impl<'a> AsWritten<'a> {
         table: Option<&Schema>,
         inputs: &mut [InspectedInput],
     ) -> Result<Next, EngineError> {
-        self.joined_keys.clear();
+        self.warnings = Details::default();
+        let follows_casts = self.script.merges() || inputs.iter().any(InspectedInput::is_source);
         let mut turn = Turn {
             checks: vec![Vec::new(); inputs.len()],
             inputs,
@@ -126,7 +144,17 @@ impl<'a> AsWritten<'a> {
                     is_in_new_table: table.is_none(),
                 };
                 for flow in flows(logical.query(), position, &path, is_key) {
-                    self.apply_to_flow(&flow, &target, &mut turn)?;
+                    if follows_casts || !flow.is_printed {
+                        self.apply_to_flow(&flow, &target, &mut turn)?;
+                    }
+                }
+                // A later merge may take the column for its key.
+                if !self.script.merges()
+                    && flows(logical.query(), position, &path, true)
+                        .iter()
+                        .any(|flow| turn.prints_another_form(flow))
+                {
+                    self.spellings.note_printed(stored.name());
                 }
             }
         }
@@ -147,10 +175,25 @@ impl<'a> AsWritten<'a> {
         turn: &mut Turn<'_>,
     ) -> Result<(), EngineError> {
         let is_text = target.data_type.is_string() || flow.is_printed && target.is_key;
-        if is_text {
-            turn.note_former_guesses(flow, target);
-        }
         let (guessed, has_texts) = turn.classify(flow);
+        let former = if is_text {
+            turn.former_guesses(flow)
+        } else {
+            Vec::new()
+        };
+        let has_guesses = !guessed.is_empty() || !former.is_empty();
+        if target.is_key
+            && flow.is_printed
+            && has_guesses
+            && self.spellings.is_printed(target.name)?
+        {
+            self.warn_of_printed_key(&guessed, target);
+            return Ok(());
+        }
+        // A load would else stop, because it seems to print them in another way now.
+        for (input, source) in former {
+            turn.inputs[input].read_as_written(&source.path, TextReason::Stored);
+        }
         let Some(first) = guessed.first() else {
             return Ok(());
         };
@@ -174,15 +217,8 @@ impl<'a> AsWritten<'a> {
             return Ok(());
         }
 
-        let form = united_form(&guessed);
-        // Written keys would not match the printed ones of an earlier release. And its loads must go
-        // on, although a query cannot test a text like `True`.
-        let must_stay = target.is_key || *data_type == DataType::Boolean;
-        if must_stay && flow.is_printed && form.was_printed && !has_texts {
-            if target.is_key && form.may_join_in(data_type) {
-                self.joined_keys
-                    .push(JoinedKeys::new(target.name, &form.example, ""));
-            }
+        // The query could no longer test a text like `True`.
+        if flow.is_printed && !target.is_key && *data_type == DataType::Boolean && !has_texts {
             return Ok(());
         }
         let reason = if flow.is_printed {
@@ -192,13 +228,25 @@ impl<'a> AsWritten<'a> {
         };
         turn.read_as_written(&guessed, reason, target);
         if target.is_key && flow.is_printed && !has_texts {
-            self.note_text_key(first.source, [&form.example, ""]);
+            self.note_text_key(first.source, [&united_form(&guessed).example, ""]);
         }
         // A column of the new table may get the guessed type, which no scan of texts checks.
         if flow.is_printed && target.is_in_new_table && !turn.has_all_values(&guessed) {
             turn.next = Next::ReadAllValues;
         }
         Ok(())
+    }
+
+    fn warn_of_printed_key(&mut self, guessed: &[Guessed<'_>], target: &Target<'_>) {
+        // All files print a time in one form. The places of a decimal depend on the others.
+        let is_unsafe = |one: &&Guessed<'_>| {
+            let (form, data_type) = (&one.guess.form, &one.guess.data_type);
+            one.is_changed_by_printing() && (data_type.is_numeric() || form.may_join_in(data_type))
+        };
+        if let Some(one) = guessed.iter().find(is_unsafe) {
+            let example = &one.guess.form.example;
+            self.warnings.add(&PrintedKey::new(target.name, example));
+        }
     }
 
     /// Handles values that keep a type other than text.
@@ -244,7 +292,7 @@ impl<'a> AsWritten<'a> {
             }
         } else if !target.is_in_new_table {
             let remark = JoinedKeys::new(target.name, &form.example, &sql_name(data_type));
-            self.joined_keys.push(remark);
+            self.warnings.add(&remark);
         } else if !turn.has_all_values(guessed) {
             turn.next = Next::ReadAllValues;
         } else if !self.distinct_keys.contains(target.name) {
@@ -283,7 +331,9 @@ impl<'a> AsWritten<'a> {
                 turn.read_as_written(guessed, TextReason::Stored, target);
                 self.note_text_key(guessed[0].source, [&one, &other]);
             }
-            None => drop(self.distinct_keys.insert(target.name.to_owned())),
+            None => {
+                self.distinct_keys.insert(target.name.to_owned());
+            }
         }
         Ok(())
     }
@@ -300,11 +350,7 @@ impl Turn<'_> {
     fn classify<'f>(&self, flow: &'f Flow) -> (Vec<Guessed<'f>>, bool) {
         let (mut guessed, mut has_texts) = (Vec::new(), false);
         for source in &flow.sources {
-            let Some(input) = self
-                .inputs
-                .iter()
-                .position(|input| input.name() == source.input)
-            else {
+            let Some(input) = self.position(source) else {
                 continue;
             };
             let is_text = source.data_type.is_string() && !source.is_by_value;
@@ -324,23 +370,25 @@ impl Turn<'_> {
         (guessed, has_texts)
     }
 
-    /// Notes that earlier loads have kept the spelling of the sources that have become texts since.
-    /// A load would else stop, because it seems to print them in another way now.
-    fn note_former_guesses(&mut self, flow: &Flow, target: &Target<'_>) {
-        for source in &flow.sources {
-            if let Some(input) = self
-                .inputs
-                .iter_mut()
-                .find(|input| input.name() == source.input)
-                && let Some(guess) = input.guess(&source.path, &source.data_type)
-                && guess.data_type.is_string()
-                && guess.earlier.is_some_and(|earlier| {
-                    earlier.has_pattern() && !(earlier.was_printed && target.is_key)
-                })
-            {
-                input.read_as_written(&source.path, TextReason::Stored);
-            }
-        }
+    /// Returns the sources that earlier loads have guessed, and that have become texts since. Each
+    /// has the position of its input.
+    fn former_guesses<'f>(&self, flow: &'f Flow) -> Vec<(usize, &'f Source)> {
+        let was_guessed = |source: &'f Source| {
+            let input = self.position(source)?;
+            let guess = self.inputs[input].guess(&source.path, &source.data_type)?;
+            (guess.data_type.is_string() && guess.earlier?.has_pattern()).then_some((input, source))
+        };
+        flow.sources.iter().filter_map(was_guessed).collect()
+    }
+
+    fn position(&self, source: &Source) -> Option<usize> {
+        let mut inputs = self.inputs.iter();
+        inputs.position(|input| input.name() == source.input)
+    }
+
+    fn prints_another_form(&self, flow: &Flow) -> bool {
+        let (guessed, _) = self.classify(flow);
+        flow.is_printed && guessed.iter().any(Guessed::is_changed_by_printing)
     }
 
     fn has_all_values(&self, guessed: &[Guessed<'_>]) -> bool {
@@ -366,8 +414,8 @@ impl Turn<'_> {
             self.retype(one, reason);
             if target.is_key && one.source.is_by_value {
                 let problem = format!(
-                    "is written like `{}`, but the query orders it or puts it beside a number or a \
-                     time, which would change that",
+                    "is written like `{}`, but the query takes its value, as `max`, `to_json` \
+                     and `coalesce` with a number do",
                     shown(&one.guess.form.example)
                 );
                 self.refusal = Some(refusal(one, &problem));
@@ -408,21 +456,6 @@ fn stored_columns(logical: &Logical, table: Option<&Schema>) -> Vec<Field> {
             },
         )
         .collect()
-}
-
-/// Returns the paths to all values within a column that are neither structs nor lists.
-fn leaf_paths(data_type: &DataType) -> Vec<FieldPath> {
-    match data_type {
-        DataType::List(item) => leaf_paths(item.data_type()),
-        DataType::Struct(fields) => fields
-            .iter()
-            .flat_map(|field| {
-                let within = leaf_paths(field.data_type()).into_iter();
-                within.map(|path| [vec![field.name().clone()], path].concat())
-            })
-            .collect(),
-        _ => vec![Vec::new()],
-    }
 }
 
 /// Gives the columns of texts the types of the table into which the query passes them on.

@@ -13,6 +13,7 @@ mod marks;
 mod matching;
 mod newest;
 mod range;
+mod written_times;
 
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::buffer::BooleanBuffer;

@@ -9,10 +9,11 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::arrow::row::{RowConverter, Rows, SortField};
-use datafusion::common::{Result, plan_err};
-use vivat_engine::scalar::{Moment, Notation, date_pattern, means_missing, time_key};
+use datafusion::common::Result;
+use vivat_engine::scalar::{Moment, Notation, means_missing};
 use vivat_shared::details::TextOrder;
-use vivat_shared::shown::shown;
+
+use super::written_times::compare_times;
 
 /// Begins a text in an encoded version. A null has no bytes, so it is the least.
 const TEXT_MARK: u8 = 1;
@@ -137,14 +138,13 @@ impl<'k> VersionOrder<'k> {
         if let [Some(one), Some(other)] = texts.map(|text| Moment::iso(text.as_bytes())) {
             return Ok(one.elapsed().cmp(&other.elapsed()));
         }
-        if !are_digits && let Some(of_times) = compare_times(column, texts)? {
+        if !are_digits
+            && let Some(of_times) = compare_times(column.field.name(), column.day_order, texts)?
+        {
             return Ok(of_times);
         }
 
-        if self.disagreement.is_none()
-            && let [Some(first), Some(second)] = texts.map(number)
-            && first.partial_cmp(&second) == Some(order.reverse())
-        {
+        if self.disagreement.is_none() && compare_numbers(texts) == Some(order.reverse()) {
             let winner_first = if order.is_gt() { texts } else { [other, one] };
             self.disagreement = Some(TextOrder::new(column.field.name(), winner_first));
         }
@@ -162,57 +162,20 @@ fn take_column<'v>(rest: &mut &'v [u8], is_last: bool) -> &'v [u8] {
     own
 }
 
-fn number(text: &str) -> Option<f64> {
-    let plain = || Notation::DecimalPoint.plain(text)?.parse().ok();
-    text.trim().parse().ok().or_else(plain)
-}
-
-/// Returns `None` unless the texts are written dates or times.
-fn compare_times(column: &NewestColumn, texts: [&str; 2]) -> Result<Option<Ordering>> {
-    let read = |notation: Notation| {
-        texts.map(|text| Moment::iso(notation.plain(text)?.as_bytes()).map(Moment::elapsed))
+/// Also compares texts of several numbers, like `1.2.10` and PostgreSQL's position `0/FFFFFF`.
+fn compare_numbers(texts: [&str; 2]) -> Option<Ordering> {
+    let number = |text: &str| -> Option<f64> {
+        let plain = || Notation::DecimalPoint.plain(text)?.parse().ok();
+        text.trim().parse().ok().or_else(plain)
     };
-    if let Some([Some(one), Some(other)]) = column.day_order.map(read) {
-        return Ok(Some(one.cmp(&other)));
+    if let [Some(one), Some(other)] = texts.map(number) {
+        return one.partial_cmp(&other);
     }
-    let readings = [Notation::DayFirst, Notation::MonthFirst].map(read);
-    let orders = readings.map(|[one, other]| Some(one?.cmp(&other?)));
-    match orders {
-        [Some(order), None] | [None, Some(order)] => return Ok(Some(order)),
-        [Some(order), Some(other)] if order == other => return Ok(Some(order)),
-        [Some(_), Some(_)] | [None, None] => {}
-    }
-
-    let has_date = readings.as_flattened().iter().any(Option::is_some);
-    if !has_date && let [Some(one), Some(other)] = texts.map(|text| time_key(text.as_bytes())) {
-        return Ok(Some(one.cmp(&other)));
-    }
-    // Texts like `2026-01` and `2026-01-31` have the order of their times, and `1.2.10` is no date.
-    let begin_with_years = texts
-        .iter()
-        .all(|text| matches!(text.as_bytes(), [b'0'..=b'9', _, _, b'0'..=b'9', b'-', ..]));
-    let is_version =
-        |text: &&&str| matches!(text.as_bytes(), [_, b'.', ..] | [_, _, b'.', _, b'.', ..]);
-    let patterns = texts
-        .iter()
-        .filter(|text| !is_version(text))
-        .filter_map(|text| date_pattern(text));
-    // A pattern that begins with the month comes from a date that shows it.
-    let pattern = patterns.max_by_key(|pattern| pattern.starts_with("%m"));
-    if begin_with_years || !has_date && pattern.is_none() || texts.contains(&"") {
-        return Ok(None);
-    }
-
-    let [name, one, other] = [column.field.name(), texts[0], texts[1]].map(shown);
-    let parsed = format!(
-        "strptime({name}, '{}') as {name}",
-        pattern.as_deref().unwrap_or("PATTERN")
-    );
-    // A plan has seen only a sample, unless this error makes it read all dates.
-    plan_err!(
-        "--newest-by: `{name}` has `{one}` and `{other}` for one key, and their order as dates is \
-         not certain: select `{parsed}`, with the order of day and month that is right. If the \
-         table has such dates, first merge `select * replace ({parsed}) from 'TABLE'` into it, \
-         without --newest-by and --only-new. Nothing was committed"
-    )
+    // Decimal digits have the same order in this base.
+    let [one, other] = texts.map(|text| {
+        let parts = text.split(['/', '.', ':', '-']);
+        let numbers = parts.map(|part| u64::from_str_radix(part, 16).ok());
+        numbers.collect::<Option<Vec<u64>>>()
+    });
+    Some(one?.cmp(&other?))
 }

@@ -144,8 +144,6 @@ pub(crate) struct Form {
     has_long_number: bool,
     /// A word like `NA`, which a guessed type makes null.
     pub(super) missing_word: Option<String>,
-    /// Release 0.6.0 or an earlier one has loaded the column, and has printed its guessed values.
-    pub(crate) was_printed: bool,
     /// The first value, or a later one that is more unusual. A ledger does not keep it.
     pub(crate) example: String,
 }
@@ -155,8 +153,6 @@ impl Form {
     pub(super) fn from_loaded_type(data_type: &DataType) -> Self {
         Self {
             is_irregular: data_type.is_string(),
-            was_printed: !data_type.is_string()
-                && !matches!(data_type, DataType::Int64 | DataType::Date32),
             ..Self::default()
         }
     }
@@ -211,7 +207,6 @@ impl Form {
         self.places |= other.places;
         self.shorter_places |= other.shorter_places;
         self.has_long_number |= other.has_long_number;
-        self.was_printed |= other.was_printed;
         if self.missing_word.is_none() {
             self.missing_word.clone_from(&other.missing_word);
         }
@@ -339,7 +334,7 @@ impl FormCheck {
         let places = if form.shorter_places == 0 {
             u64::MAX
         } else {
-            form.places | 1 & !form.shorter_places
+            form.places | (1 & !form.shorter_places)
         };
         Self {
             path,
@@ -356,7 +351,7 @@ impl FormCheck {
         let passes = match Spelling::parse(text) {
             Some(spelling) => {
                 spelling.pattern == self.pattern
-                    && self.places & 1 << spelling.places != 0
+                    && self.places & (1 << spelling.places) != 0
                     && self.places & spelling.shorter_places() == 0
                     && !(spelling.is_long && self.is_float)
             }

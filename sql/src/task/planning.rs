@@ -85,7 +85,7 @@ pub(super) fn plan(
 
     let mut planner = Planner {
         doubts: Doubts::new(task.reasons, &tables),
-        as_written: AsWritten::new(script, task.setting.cancel),
+        as_written: AsWritten::new(script, wanted.rewritten.clone(), task.setting.cancel),
         has_lists_as_texts: false,
         script,
         task,
@@ -172,6 +172,7 @@ impl Planner<'_> {
             match self.retype()? {
                 Next::GoOn => {}
                 Next::PlanAgain => continue,
+                Next::ReadAllValues if self.doubts.doubts_all => {}
                 Next::ReadAllValues => {
                     self.doubts.doubts_all = true;
                     continue;

@@ -119,6 +119,21 @@ pub(crate) fn leaf_within<'f>(field: &'f Field, path: &[String]) -> Option<&'f F
     }
 }
 
+/// Returns the paths to all values within a column that are neither structs nor lists.
+pub(crate) fn leaf_paths(data_type: &DataType) -> Vec<Vec<String>> {
+    match data_type {
+        DataType::List(item) => leaf_paths(item.data_type()),
+        DataType::Struct(fields) => fields
+            .iter()
+            .flat_map(|field| {
+                let within = leaf_paths(field.data_type()).into_iter();
+                within.map(|path| [vec![field.name().clone()], path].concat())
+            })
+            .collect(),
+        _ => vec![Vec::new()],
+    }
+}
+
 /// Returns the fields, with another one in the place of that which [`leaf_at`] finds.
 pub(crate) fn replace_leaf(
     fields: &Fields,

@@ -55,6 +55,7 @@ pub(crate) fn open_delta_table(attempt: &Attempt<'_>) -> Result<Option<DeltaTabl
             .inputs
             .iter()
             .any(|input| own.is_named_by(input));
+    table.spellings = attempt.grant.details.all().collect();
     table.past = job_past(attempt.grant);
     table.outdated_round = outdated_rounds(attempt).max();
     Ok(Some(table))

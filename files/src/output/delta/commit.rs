@@ -253,6 +253,7 @@ impl DeltaTable {
             commit: Commit {
                 planned: first_plan.version,
                 reads_table: self.reads_table,
+                spellings: self.spellings.clone(),
                 removes,
                 files,
                 new_rows,

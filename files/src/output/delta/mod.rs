@@ -34,6 +34,7 @@ use serde::{Deserialize, Serialize};
 use vivat_engine::delta_log::{Entry, Needs, TableFolder};
 use vivat_engine::table_files::RewriteKind;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::details::ColumnSpelling;
 use vivat_shared::ids::AttemptId;
 use vivat_shared::job::StepSpec;
 use vivat_shared::query::{INPUT, TABLES};
@@ -138,6 +139,8 @@ pub struct DeltaTable {
     output: TableOutput,
     /// The query reads the table, too.
     pub reads_table: bool,
+    /// What the commit records for later merges.
+    pub spellings: Vec<ColumnSpelling>,
     /// The last round whose commit found that other writers had changed what the job read.
     /// The plan after it counts as a first one again.
     pub outdated_round: Option<u32>,
@@ -186,6 +189,7 @@ impl DeltaTable {
             is_embedded: false,
             output: output.clone(),
             reads_table: false,
+            spellings: Vec::new(),
             outdated_round: None,
             past: JobPast::default(),
         }

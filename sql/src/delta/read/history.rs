@@ -35,6 +35,29 @@ pub(crate) fn history(
     limit: usize,
     cancel: &CancelFlag,
 ) -> Result<RecordBatch, EngineError> {
+    let mut commits = commits(input)?;
+    commits.truncate(limit);
+    let infos = commit_infos(&commits, cancel)?;
+
+    let versions: Int64Array = commits
+        .iter()
+        .map(|(version, _)| i64::try_from(*version).ok())
+        .collect();
+    let times: TimestampMicrosecondArray = infos.iter().map(time_us).collect();
+    let mut columns: Vec<(&str, ArrayRef, bool)> = vec![
+        ("version", Arc::new(versions), true),
+        ("timestamp", Arc::new(times.with_timezone("UTC")), true),
+    ];
+    for name in TEXT_COLUMNS {
+        let texts: StringArray = infos.iter().map(|info| text(&info[name])).collect();
+        columns.push((name, Arc::new(texts), true));
+    }
+    RecordBatch::try_from_iter_with_nullable(columns)
+        .map_err(|error| no_table(&input.display, error.to_string()))
+}
+
+/// Returns the files of the commits with their versions, the newest first.
+pub(crate) fn commits(input: &WholeInput) -> Result<Vec<(u64, &WholeFile)>, EngineError> {
     let Some(log) = input
         .files
         .first()
@@ -57,36 +80,29 @@ pub(crate) fn history(
         })
         .collect();
     commits.sort_by_key(|(version, _)| Reverse(*version));
-    commits.truncate(limit);
+    Ok(commits)
+}
 
-    log.opener.announce(
-        &mut commits
-            .iter()
-            .map(|(_, whole)| (&whole.file, 0..whole.file.bytes)),
-    );
+/// Reads the `commitInfo` of each commit.
+pub(crate) fn commit_infos(
+    commits: &[(u64, &WholeFile)],
+    cancel: &CancelFlag,
+) -> Result<Vec<Value>, EngineError> {
+    if let Some((_, first)) = commits.first() {
+        first.opener.announce(
+            &mut commits
+                .iter()
+                .map(|(_, whole)| (&whole.file, 0..whole.file.bytes)),
+        );
+    }
     let mut infos = Vec::new();
-    for (_, whole) in &commits {
+    for (_, whole) in commits {
         if cancel.is_cancelled() {
             return Err(EngineError::Cancelled);
         }
         infos.push(commit_info(whole)?);
     }
-
-    let versions: Int64Array = commits
-        .iter()
-        .map(|(version, _)| i64::try_from(*version).ok())
-        .collect();
-    let times: TimestampMicrosecondArray = infos.iter().map(time_us).collect();
-    let mut columns: Vec<(&str, ArrayRef, bool)> = vec![
-        ("version", Arc::new(versions), true),
-        ("timestamp", Arc::new(times.with_timezone("UTC")), true),
-    ];
-    for name in TEXT_COLUMNS {
-        let texts: StringArray = infos.iter().map(|info| text(&info[name])).collect();
-        columns.push((name, Arc::new(texts), true));
-    }
-    RecordBatch::try_from_iter_with_nullable(columns)
-        .map_err(|error| no_table(&input.display, error.to_string()))
+    Ok(infos)
 }
 
 fn commit_info(commit: &WholeFile) -> Result<Value, EngineError> {

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use vivat_engine::delta_log::{AddedFile, Commit, Removes};
 use vivat_engine::table_files::{RewriteKind, TableDefinition};
 
-use super::changes::READS_TABLE;
+use super::changes::{PRINTED_COLUMNS, READS_TABLE};
 use super::log::Log;
 use super::protocol::Features;
 use super::replay::{for_each_file, plain_path};
@@ -210,6 +210,9 @@ impl Encoder<'_> {
         });
         if commit.reads_table {
             info[READS_TABLE] = true.into();
+        }
+        for spelling in &commit.spellings {
+            info[PRINTED_COLUMNS][&spelling.name] = spelling.is_printed.into();
         }
         info
     }

@@ -13,7 +13,9 @@ use super::replay::{FileAction, for_each_file, plain_path, read_versions};
 use crate::delta::engine::DeltaEngine;
 
 /// In the `commitInfo` of a query that has read the table which it writes.
-pub(super) const READS_TABLE: &str = "vivatReadsTable";
+pub(crate) const READS_TABLE: &str = "vivatReadsTable";
+/// In the `commitInfo` of a query with a [`vivat_shared::details::ColumnSpelling`]: each of those.
+pub(crate) const PRINTED_COLUMNS: &str = "vivatPrintedColumns";
 /// In the `commitInfo` of a restore that has also restored the ledger: the version of that.
 pub(super) const RESTORED_LEDGER: &str = "vivatRestoredLedger";
 /// How many versions are fetched at once.
