@@ -33,7 +33,7 @@ jobs:
       - run: rustup toolchain install
       - run: .ci/install checkout git crates
 
-  # Wheels and packages run on systems as old as the one that they are built on.
+  # Wheels and packages are linked against an old glibc, and tried with it.
   files:
     needs: all
     strategy:
@@ -51,6 +51,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
       - run: git config --global --add safe.directory "$PWD"
       - run: .ci/install wheel debian
       - uses: actions/upload-artifact@v4

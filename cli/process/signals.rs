@@ -7,6 +7,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use vivat_view::failure::Failure;
 use vivat_view::quantity::TimeSpan;
 
+/// SIGTERM may reach all processes of a job, and a script then passes its own on, too.
+const REPEAT_TIME: Duration = Duration::from_secs(2);
+
 /// Ctrl-C, SIGTERM and SIGHUP. While an `Interrupt` exists, these signals do not end the process.
 #[derive(Debug)]
 pub struct Interrupt {
@@ -43,6 +46,16 @@ impl Interrupt {
             _ = self.interrupts.recv() => {}
             () = ending(&mut self.terminations, &mut self.hangups) => {}
         }
+    }
+
+    /// Like [`Self::wait`], just after a first signal. A SIGTERM that follows at once is the same.
+    pub async fn wait_for_second(&mut self) {
+        let repeats = async { while self.terminations.recv().await.is_some() {} };
+        tokio::select! {
+            _ = self.interrupts.recv() => return,
+            _ = tokio::time::timeout(REPEAT_TIME, repeats) => {}
+        }
+        self.wait().await;
     }
 
     /// Waits for a signal other than Ctrl-C. Cancel-safe.

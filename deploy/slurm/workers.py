@@ -28,13 +28,18 @@ PAUSE_MAX_S = 1800
 # By default, Slurm sends SIGKILL 30 seconds after SIGTERM (KillWait).
 LEAVE_WITHIN_S = 20
 
-# Slurm sends SIGTERM to the worker too. The shell does not pass it on, because a second signal ends
-# a worker at once. The name has a random part, because Slurm reuses the ids of jobs.
+# With proctrack/cgroup, only the shell gets SIGTERM, so it passes that on. With linuxproc, the
+# worker gets it twice, and takes that for one. The name has a random part, because Slurm reuses the
+# ids of jobs.
 BATCH = """#!/bin/sh
 trap was_stopped=1 TERM
 dir=$(mktemp -d {scratch}/vivat-XXXXXX) || exit
-{worker} --dir "$dir" --id "slurm-$SLURM_JOB_ID-{suffix}"
-status=$?
+{worker} --dir "$dir" --id "slurm-$SLURM_JOB_ID-{suffix}" &
+worker=$!
+trap 'was_stopped=1; kill "$worker"' TERM
+[ -z "$was_stopped" ] || kill "$worker"
+# A signal ends `wait` early.
+while wait "$worker"; status=$?; kill -0 "$worker" 2>/dev/null; do :; done
 if [ "$status$was_stopped" = 0 ] || [ -z "$(find "$dir" -name '*.block')" ]; then
     rm -rf "$dir"
 else

@@ -119,6 +119,21 @@ fn worker_does_not_count_on_a_holder_that_has_just_died() {
 }
 
 #[test]
+fn sigterm_that_a_script_repeats_does_not_cut_the_handover_short() {
+    let mut cluster = start(1, 1, "60s");
+    let worker = cluster.worker(0);
+    worker.terminate();
+    await_true("the first signal", || worker.log().contains("ending"));
+    worker.terminate();
+
+    cluster.add_worker();
+    let worker = cluster.worker(0);
+    assert!(worker.await_end(DEADLINE).success(), "{}", worker.log());
+    let numbers = String::from_utf8(cluster.run(&["data", "cat", "numbers"])).expect("it is text");
+    assert_eq!(numbers.lines().count(), LINES);
+}
+
+#[test]
 fn worker_that_was_drained_earlier_does_not_count_on_it_either() {
     let mut cluster = start(1, 2, "20s");
     let node = listed(&mut cluster, 1);

@@ -72,6 +72,8 @@ mod model_jobs;
 mod module_jobs;
 mod mrjob_jobs;
 mod notices;
+#[cfg(target_os = "linux")]
+mod old_kernels;
 mod one_table;
 mod operating;
 mod outages;

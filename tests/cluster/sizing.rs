@@ -129,3 +129,31 @@ fn query_without_a_cluster_stays_within_the_limit_of_its_control_group() {
     let large = describe(&window(50_000));
     assert!(large.contains("a larger machine or container"), "{large}");
 }
+
+#[test]
+fn worker_warns_if_its_memory_exceeds_memory_high() {
+    let dir = tempfile::tempdir().unwrap();
+    // The worker ends after the warning, because its directory is a file.
+    write(dir.path(), "file", "");
+    let start = |flags: &str| {
+        let script = format!(
+            "mount -t tmpfs none /sys/fs/cgroup && echo 419430400 >/sys/fs/cgroup/memory.high && \
+             echo mounted && $0 worker --dir file --cluster 127.0.0.1:1 --slots 2 {flags}"
+        );
+        let mut shell = command_of(Path::new("unshare"), dir.path());
+        shell.args(["--mount", "sh", "-c", &script, env!("CARGO_BIN_EXE_vivat")]);
+        let output = shell.output().ok()?;
+        (output.stdout == b"mounted\n").then(|| describe(&output))
+    };
+    for (flags, warns) in [
+        ("--memory 512MiB", true),
+        ("--memory 256MiB --command-memory 128MiB", true),
+        ("--memory 256MiB --command-memory 64MiB", false),
+    ] {
+        let Some(said) = start(flags) else {
+            return vivat_testkit::skip("no mount namespace can be made here");
+        };
+        let advice = "lower --memory and --command-memory";
+        assert_eq!(said.contains(advice), warns, "{flags}: {said}");
+    }
+}

@@ -2,6 +2,10 @@
 
 import json
 import logging
+import shlex
+import subprocess
+import sys
+import tempfile
 import unittest
 from unittest.mock import patch
 
@@ -104,6 +108,21 @@ class Decisions(unittest.TestCase):
             self.wait(5)
             self.queue.clear()
         self.assertLess(self.submitted, 15)
+
+
+class Batch(unittest.TestCase):
+    def test_the_shell_passes_sigterm_on_and_waits_for_its_worker(self) -> None:
+        code = (
+            "import signal, sys; signal.pthread_sigmask(signal.SIG_BLOCK, [15]);"
+            "print('ready', flush=True); sys.exit(7 if signal.sigtimedwait([15], 30) else 1)"
+        )
+        worker = shlex.join([sys.executable, "-c", code])
+        with tempfile.TemporaryDirectory() as scratch:
+            script = workers.BATCH.format(worker=worker, scratch=scratch, suffix="a")
+            with subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE) as shell:
+                assert shell.stdout and shell.stdout.readline() == b"ready\n"
+                shell.terminate()
+        self.assertEqual(shell.returncode, 7)
 
 
 if __name__ == "__main__":

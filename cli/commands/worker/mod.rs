@@ -57,6 +57,7 @@ pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
     let [leave_within, idle, after] = [args.leave_within, args.leave_when_idle, args.leave_after]
         .map(|time| time.map(|span| span.0));
     warn_of_small_slots(&args);
+    warn_of_memory_high(&args);
     let config = config(app, args).await?;
     let mut worker = Worker::start(config).map_err(|error| {
         let message = with_sources(&error);
@@ -102,7 +103,7 @@ pub async fn worker(app: &App, args: WorkerArgs) -> Result<(), Failure> {
     tokio::select! {
         () = ending => {}
         // A second signal ends the process at once.
-        () = interrupt.wait() => {}
+        () = interrupt.wait_for_second() => {}
     }
     Ok(())
 }
@@ -129,6 +130,21 @@ fn warn_of_small_slots(args: &WorkerArgs) {
         tracing::warn!(
             slot_memory = %ByteSize(slot_bytes),
             "slots have little memory; --memory 50% gives them half of the machine's"
+        );
+    }
+}
+
+/// Warns if the kernel would slow the worker down before its own limits are reached.
+fn warn_of_memory_high(args: &WorkerArgs) {
+    let command_bytes = args.commands.command_memory.map_or(0, |memory| memory.0);
+    let commands_bytes = command_bytes.saturating_mul(args.slots_or_default().into());
+    let bytes = args.memory.bytes().saturating_add(commands_bytes);
+    if let Some(high_bytes) = vivat_exec::group_memory_high_bytes().filter(|high| *high < bytes) {
+        tracing::warn!(
+            memory = %ByteSize(bytes),
+            memory_high = %ByteSize(high_bytes),
+            "the worker may use more than memory.high of its control group, where the kernel \
+             stalls it; lower --memory and --command-memory, or raise that limit"
         );
     }
 }

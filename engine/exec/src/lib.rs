@@ -13,6 +13,7 @@
 
 mod attach;
 mod child;
+mod child_end;
 mod combine;
 mod confinement;
 mod each;
@@ -78,7 +79,9 @@ pub use oracle::{run_alone, set_oracle_secrets};
 pub use sandbox::{PARTS_FOR_SECRETS, missing_parts};
 pub use supervisor::supervise;
 pub use supervisors::set_supervisor;
-pub use system::{delegated as delegated_groups, group_memory_bytes, own_binary};
+pub use system::{
+    delegated as delegated_groups, group_memory_bytes, group_memory_high_bytes, own_binary,
+};
 #[cfg(feature = "wasm")]
 pub use wasm::ENTRY as MODULE_ENTRY;
 

@@ -9,12 +9,10 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags};
-use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use vivat_shared::commands::{MissingPart, SandboxPart};
-use vivat_shared::threads;
 
+pub(super) use super::child_end::watch_in_thread as end_of;
 use super::confinement::Confinement;
 use super::wire::{Excess, Limits};
 
@@ -44,18 +42,6 @@ pub(super) fn nameless_file() -> io::Result<std::fs::File> {
 /// Does nothing: orphans become children of the system's first process.
 pub(super) fn adopt_orphans() -> io::Result<()> {
     Ok(())
-}
-
-/// Returns a descriptor that becomes readable when the child exits. Does not reap the child.
-pub(super) fn end_of(child: Pid) -> io::Result<OwnedFd> {
-    let (ended, open) = io::pipe()?;
-    threads::named("child-watch").spawn(move || {
-        // The child must stay a zombie, so that its pid is not reused.
-        let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        while matches!(waitid(WaitId::Pid(child), options), Err(Errno::INTR)) {}
-        drop(open);
-    })?;
-    Ok(ended.into())
 }
 
 /// Returns no time: only Linux tells that of another process.
@@ -119,6 +105,12 @@ pub fn delegated() -> Option<PathBuf> {
 /// Returns `None`: there are no control groups.
 #[must_use]
 pub fn group_memory_bytes() -> Option<u64> {
+    None
+}
+
+/// Returns `None`: there are no control groups.
+#[must_use]
+pub fn group_memory_high_bytes() -> Option<u64> {
     None
 }
 

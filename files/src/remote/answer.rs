@@ -6,6 +6,17 @@ use super::error::RemoteError;
 
 /// Limit of an error code that a server sends.
 const CODE_BYTES_MAX: usize = 64;
+/// The codes with which token services ask for patience, mostly with the status 400.
+const PASSING_CODES: [&str; 8] = [
+    "IDPCommunicationError",
+    "RequestLimitExceeded",
+    "RequestThrottled",
+    "SlowDown",
+    "Throttling",
+    "ThrottlingException",
+    "TooManyRequestsException",
+    "temporarily_unavailable",
+];
 
 /// What the server answered. For some calls the library returns only a text. We take two fields
 /// from it, the status and the store's error code, and nothing else, because the rest may quote a
@@ -48,7 +59,7 @@ impl Answer {
     fn from_text(text: &str) -> Self {
         let after = |start: &str| {
             let rest = &text[text.find(start)? + start.len()..];
-            let end = rest.find(|c: char| !c.is_ascii_alphanumeric())?;
+            let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_')?;
             (1..=CODE_BYTES_MAX)
                 .contains(&end)
                 .then(|| rest[..end].to_owned())
@@ -56,8 +67,15 @@ impl Answer {
         Self {
             status: after("status code: ").and_then(|digits| digits.parse().ok()),
             // S3 answers a deletion with 200, and with a code for each key that it has refused.
-            code: after("<Code>").or_else(|| after("(code: ")),
+            // Token services of OAuth answer in JSON.
+            code: ["<Code>", "(code: ", r#""error":""#, r#""error": ""#]
+                .into_iter()
+                .find_map(after),
         }
+    }
+
+    pub(super) fn asks_for_patience(&self) -> bool {
+        PASSING_CODES.contains(&self.code.as_deref().unwrap_or_default())
     }
 
     /// Returns true if the request has met another one for its key, or was sent too slowly.

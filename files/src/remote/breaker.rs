@@ -10,6 +10,8 @@
 //!
 //! A store that throttles may refuse a whole burst, and serve fewer requests a second later. So
 //! shortly after it has served one, 429 and 503 open the breaker only if one call gets six of them.
+//!
+//! All calls wait for a short `Retry-After`. A long one fails the calls of the attempt that got it.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,10 +30,11 @@ use tokio_util::sync::CancellationToken;
 use vivat_shared::details::StoreOutage;
 
 use super::error::RemoteError;
+use super::fitting::{AnyPart, fit_headers, fit_part};
 use super::location::Location;
 use super::object::AcceptEncoding;
 use super::requests::Requests;
-use super::tries::{Call, Reply};
+use super::tries::{Call, PUT_OFF_MAX, Reply};
 
 /// So many failed tries in a row open the breaker.
 const FAILURES_TO_OPEN: u32 = 6;
@@ -77,6 +80,7 @@ impl Breakers {
             store: key.0.clone(),
             is_clients: self.are_clients,
             state: Mutex::default(),
+            quiet_until: Mutex::default(),
         });
         by_store.retain(|_, other| other.strong_count() > 0);
         by_store.insert(key, Arc::downgrade(&breaker));
@@ -89,6 +93,8 @@ pub(super) struct Breaker {
     store: String,
     is_clients: bool,
     state: Mutex<State>,
+    /// The end of the last short `Retry-After`.
+    quiet_until: Mutex<Option<Instant>>,
 }
 
 #[derive(Debug, Default)]
@@ -197,7 +203,8 @@ impl Breaker {
         }
     }
 
-    /// Sends a request when it may, and notes what has become of it.
+    /// Sends a request when it may, and notes what has become of it. `judge` returns `None` if the
+    /// answer tells nothing about the store.
     ///
     /// # Errors
     ///
@@ -205,7 +212,7 @@ impl Breaker {
     pub(super) async fn send<T>(
         self: &Arc<Self>,
         request: impl Future<Output = T>,
-        status: impl FnOnce(&T) -> Option<u16>,
+        judge: impl FnOnce(&T) -> Option<Reply>,
     ) -> Result<T, RemoteError> {
         let (call, attempt) = (Call::current(), Requests::current());
         if let Some(attempt) = &attempt {
@@ -220,17 +227,30 @@ impl Breaker {
                 return Err(RemoteError::Temporary { detail });
             }
         }
+        let quiet_until = *self.quiet_until.lock();
+        if let Some(end) = quiet_until.filter(|end| Instant::now() < *end) {
+            tokio::time::sleep_until(end).await;
+        }
 
         let answer = request.await;
-        let reply = Reply::from_status(status(&answer));
-        if reply == Reply::Served {
-            self.close();
-            if let Some(attempt) = &attempt {
-                attempt.note_answer(&self.store);
+        let reply = judge(&answer);
+        match reply {
+            Some(Reply::Served) => {
+                self.close();
+                if let Some(attempt) = &attempt {
+                    attempt.note_answer(&self.store);
+                }
             }
+            Some(Reply::Busy(asked)) if asked <= PUT_OFF_MAX => {
+                let mut quiet_until = self.quiet_until.lock();
+                *quiet_until = Some(Instant::now() + asked).max(*quiet_until);
+            }
+            Some(Reply::Busy(_) | Reply::Failed | Reply::HeldBack(_)) | None => {}
         }
-        if let Some(call) = &call {
-            call.note_reply(self, reply);
+        match (call, reply) {
+            (Some(call), Some(reply)) => call.note_reply(self, reply),
+            (Some(call), None) => call.forget_reply(),
+            (None, _) => {}
         }
         Ok(answer)
     }
@@ -251,6 +271,9 @@ impl Breaker {
         call: &Arc<Call>,
         attempt: Option<&Arc<Requests>>,
     ) -> Result<(), StoreOutage> {
+        if let Some(outage) = attempt.and_then(|attempt| attempt.put_off_by(&self.store)) {
+            return Err(outage);
+        }
         if call.has_turn() {
             return Ok(());
         }
@@ -279,7 +302,7 @@ impl Breaker {
     }
 }
 
-/// A client of the library whose requests pass through a breaker.
+/// A client of the library whose requests pass through a breaker, and whose answers are fitted.
 #[derive(Debug)]
 pub(super) struct GuardedClient {
     pub(super) client: HttpClient,
@@ -295,16 +318,23 @@ impl HttpService for GuardedClient {
             let encoding = HeaderValue::from_static(encoding);
             request.headers_mut().insert(ACCEPT_ENCODING, encoding);
         }
+        let wanted = request.extensions_mut().remove::<AnyPart>();
         let request = self.client.execute(request);
         if !self.is_for_store.load(Ordering::Relaxed) {
             return request.await;
         }
-        let status = |answer: &Result<HttpResponse, HttpError>| {
-            answer.as_ref().ok().map(|answer| answer.status().as_u16())
+        let judge = |answer: &Result<HttpResponse, HttpError>| {
+            Some(answer.as_ref().map_or(Reply::Failed, |answer| {
+                Reply::from_answer(answer.status().as_u16(), answer.headers())
+            }))
         };
-        self.breaker
-            .send(request, status)
-            .await
-            .map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?
+        let sent = self.breaker.send(request, judge).await;
+        let mut answer = sent.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))??;
+
+        fit_headers(answer.headers_mut());
+        if let Some(wanted) = wanted {
+            fit_part(&mut answer, &wanted);
+        }
+        Ok(answer)
     }
 }

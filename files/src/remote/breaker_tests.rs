@@ -5,9 +5,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use reqwest::header::{HeaderMap, RETRY_AFTER};
 use tokio::time::Instant;
 
 use super::breaker::{Breaker, Breakers};
+use super::tries::Reply;
 use super::{ClientWait, Location, RemoteError, Requests, retry_for};
 
 const LATENCY: Duration = Duration::from_millis(20);
@@ -16,6 +18,8 @@ const CALLS: u32 = 48;
 struct Store {
     breaker: Arc<Breaker>,
     requests: AtomicU32,
+    /// Those of each answer.
+    headers: HeaderMap,
 }
 
 impl Store {
@@ -23,7 +27,13 @@ impl Store {
         Self {
             breaker: breakers.get(&Location::parse("s3://lake/a").unwrap(), None),
             requests: AtomicU32::new(0),
+            headers: HeaderMap::new(),
         }
+    }
+
+    fn with_retry_after(mut self, seconds: u32) -> Self {
+        self.headers.insert(RETRY_AFTER, seconds.into());
+        self
     }
 
     /// Makes a call. `status` gets the number of each request, and returns 0 for no answer.
@@ -34,7 +44,9 @@ impl Store {
                 tokio::time::sleep(LATENCY).await;
                 Some(status(number)).filter(|status| *status > 0)
             };
-            match self.breaker.send(request, |status| *status).await? {
+            let reply = |status| Reply::from_answer(status, &self.headers);
+            let judge = |status: &Option<u16>| Some(status.map_or(Reply::Failed, reply));
+            match self.breaker.send(request, judge).await? {
                 Some(200) => Ok(()),
                 Some(status) => Err(RemoteError::from_status(status)),
                 None => Err(RemoteError::late()),
@@ -133,6 +145,34 @@ async fn refused_burst_is_no_outage_if_the_store_has_just_served() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn all_calls_wait_for_a_short_retry_after() {
+    let store = Store::new(&Breakers::default()).with_retry_after(3);
+    let began = Instant::now();
+    let status = |number| {
+        assert!(number == 0 || began.elapsed() >= Duration::from_secs(3));
+        if number == 0 { 429 } else { 200 }
+    };
+    let later = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        store.attempt(&Arc::default(), status).await
+    };
+    assert_eq!(tokio::join!(store.call(&status), later), (Ok(()), 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_retry_after_ends_its_attempt_at_once_and_no_other() {
+    let store = Store::new(&Breakers::default()).with_retry_after(120);
+    let (requests, began) = (Arc::<Requests>::default(), Instant::now());
+    let call = requests.clone().record(store.call(&|_| 503));
+    let error = call.await.unwrap_err().to_string();
+    assert!(error.ends_with("(503), and asks to wait 2 min"), "{error}");
+    assert_eq!(store.attempt(&requests, |_| 200).await, CALLS as usize);
+    assert_eq!((store.take_requests(), began.elapsed()), (1, LATENCY));
+    assert_eq!(requests.outage().unwrap().retry_after_ms, 120_000);
+    assert_eq!(store.attempt(&Arc::default(), |_| 200).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn key_that_always_fails_stops_no_other_attempt() {
     let store = Store::new(&Breakers::default());
     let (bad, good) = (Arc::default(), Arc::default());
@@ -184,6 +224,12 @@ async fn client_waits_for_a_busy_store_within_its_limit_and_not_for_a_wrong_addr
     let back_soon = |number| if number < 15 { 503 } else { 200 };
     store.call(&back_soon).await.unwrap();
     assert!(NOTES.load(Ordering::Relaxed) > 0);
+
+    let patient = Store::new(&Breakers::for_client()).with_retry_after(100);
+    let began = Instant::now();
+    let third_is_served = |number| if number < 2 { 429 } else { 200 };
+    patient.call(&third_is_served).await.unwrap();
+    assert_eq!(began.elapsed().as_secs(), 200);
 
     store.take_requests();
     let error = store.call(&|_| 0).await.unwrap_err().to_string();

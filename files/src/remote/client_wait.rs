@@ -86,7 +86,8 @@ impl WaitForStore {
                 describe(left)
             ));
         }
-        tokio::time::sleep(self.backoff.pause().min(left)).await;
+        let pause = self.backoff.pause().max(outage.retry_after());
+        tokio::time::sleep(pause.min(left)).await;
         true
     }
 
@@ -101,7 +102,7 @@ impl WaitForStore {
 }
 
 /// Rounds to the nearest second, so that a wait that has just begun shows its whole limit.
-fn describe(time: Duration) -> String {
+pub(super) fn describe(time: Duration) -> String {
     let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     describe_ms(ms.saturating_add(500))
 }

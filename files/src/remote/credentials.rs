@@ -15,9 +15,11 @@ use reqwest::Method;
 use reqwest::header::AUTHORIZATION;
 
 use super::answer::Answer;
+use super::breaker::Breaker;
 use super::error::RemoteError;
 use super::object::{RemoteObject, soon};
 use super::settings::{CheckedSettings, Source};
+use super::tries::Reply;
 
 /// Returns the error of a refused `HEAD` with its reason, for which it requests one byte.
 pub(super) async fn explain_head(object: &RemoteObject, error: RemoteError) -> RemoteError {
@@ -42,6 +44,8 @@ pub(super) async fn explain_head(object: &RemoteObject, error: RemoteError) -> R
 pub(super) struct ExplainingClient {
     pub(super) client: HttpClient,
     pub(super) settings: Arc<CheckedSettings>,
+    /// That of the store. Without credentials, the store is away.
+    pub(super) breaker: Arc<Breaker>,
     /// False for a client that fetches credentials.
     pub(super) is_for_store: Arc<AtomicBool>,
 }
@@ -50,7 +54,10 @@ pub(super) struct ExplainingClient {
 impl HttpService for ExplainingClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if !self.is_for_store.load(Ordering::Relaxed) {
-            return self.fetch_credentials(request).await.map_err(pass_on);
+            let judge = |fetched: &Result<_, Unfetched>| fetched.as_ref().err()?.reply.clone();
+            let fetched = self.breaker.send(self.fetch_credentials(request), judge);
+            let fetched = fetched.await.map_err(pass_on)?;
+            return fetched.map_err(|unfetched| pass_on(unfetched.error));
         }
         let answer = self.client.execute(request).await?;
         let status = answer.status().as_u16();
@@ -71,12 +78,23 @@ impl HttpService for ExplainingClient {
     }
 }
 
+/// Why a service has given no credentials.
+struct Unfetched {
+    error: RemoteError,
+    /// `None` unless the service is busy or away.
+    reply: Option<Reply>,
+}
+
+impl From<RemoteError> for Unfetched {
+    fn from(error: RemoteError) -> Self {
+        Self { error, reply: None }
+    }
+}
+
 impl ExplainingClient {
-    async fn fetch_credentials(
-        &self,
-        mut request: HttpRequest,
-    ) -> Result<HttpResponse, RemoteError> {
+    async fn fetch_credentials(&self, mut request: HttpRequest) -> Result<HttpResponse, Unfetched> {
         self.add_container_token(&mut request)?;
+        let is_machine = matches!(self.settings.source, Source::Machine { .. });
         let may_fall_back = request.method() == Method::PUT && self.settings.falls_back_to_imdsv1();
         let answer = self.client.execute(request).await.map_err(|error| {
             let error = RemoteError::from(object_store::Error::Generic {
@@ -85,11 +103,15 @@ impl ExplainingClient {
             });
             let detail = self.describe_failure(&format!(" ({error})"));
             if matches!(error, RemoteError::Refused { .. }) {
-                RemoteError::Refused { detail }
+                RemoteError::Refused { detail }.into()
             } else if matches!(error, RemoteError::WrongSetup { .. }) {
-                RemoteError::WrongSetup { detail }
+                RemoteError::WrongSetup { detail }.into()
             } else {
-                RemoteError::Temporary { detail }
+                Unfetched {
+                    error: RemoteError::Temporary { detail },
+                    // Most machines have no such service.
+                    reply: (!is_machine).then_some(Reply::Failed),
+                }
             }
         })?;
         let status = answer.status().as_u16();
@@ -97,16 +119,25 @@ impl ExplainingClient {
             return Ok(answer);
         }
 
-        let body = answer.into_body().bytes().await.unwrap_or_default();
+        let (head, body) = answer.into_parts();
+        let body = body.bytes().await.unwrap_or_default();
         let answer = Answer::new(status, &String::from_utf8_lossy(&body));
         let detail = self.describe_failure(&answer.to_string());
+        let status = if answer.asks_for_patience() {
+            429
+        } else {
+            status
+        };
         // The service of a machine that has just started may refuse for a moment.
-        let is_machine = matches!(self.settings.source, Source::Machine { .. });
         if matches!(status, 400..=404) && !is_machine {
             let detail = format!("{detail}: its token or key may be wrong, or have expired");
-            return Err(RemoteError::Denied { detail });
+            return Err(RemoteError::Denied { detail }.into());
         }
-        Err(RemoteError::Temporary { detail })
+        let reply = Reply::from_answer(status, &head.headers);
+        Err(Unfetched {
+            error: RemoteError::Temporary { detail },
+            reply: (reply != Reply::Served).then_some(reply),
+        })
     }
 
     /// Replaces the empty token with which the library asks for a container's credentials.

@@ -3,15 +3,18 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use object_store::path::Path;
-use object_store::{Attribute, Attributes, GetOptions, GetRange, ObjectMeta, ObjectStoreExt};
+use object_store::{
+    Attribute, Attributes, GetOptions, GetRange, GetResult, ObjectMeta, ObjectStoreExt,
+};
 
 use super::clients::Store;
 use super::credentials::explain_head;
 use super::error::RemoteError;
+use super::fitting::{AnyPart, Sent, in_ascii};
 use super::location::Scheme;
 use super::page::Page;
 
@@ -64,7 +67,7 @@ impl From<&ObjectMeta> for ObjectStat {
             bytes: meta.size,
             // Some stores send the tag with quotes in one answer and without in another.
             version: match &meta.e_tag {
-                Some(tag) => tag.trim_matches('"').to_owned(),
+                Some(tag) => in_ascii(tag.trim_matches('"').as_bytes()),
                 None => modified(),
             },
         }
@@ -73,6 +76,17 @@ impl From<&ObjectMeta> for ObjectStat {
 
 /// The pieces of an object. An error ends the stream.
 pub type Pieces = BoxStream<'static, Result<Bytes, RemoteError>>;
+
+/// The answer to a request for a range.
+pub(crate) struct Part {
+    /// The size of the object, if the server tells it.
+    pub(crate) bytes: Option<u64>,
+    pub(crate) version: String,
+    /// False if the server has sent the whole object instead.
+    is_range: bool,
+    /// They begin where the range does. They may end before its end, or after it.
+    pub(crate) pieces: Pieces,
+}
 
 impl RemoteObject {
     /// Returns the object with this name below this one.
@@ -93,7 +107,15 @@ impl RemoteObject {
     pub async fn look(&self) -> Result<ObjectStat, RemoteError> {
         match self.scheme {
             Scheme::S3 | Scheme::Google | Scheme::Azure => Ok(self.head().await?.0),
-            Scheme::Web => Ok(self.get(Some(0..1)).await?.0),
+            Scheme::Web => match self.get_part(Some(0..1)).await? {
+                Part {
+                    bytes: Some(bytes),
+                    version,
+                    is_range: true,
+                    ..
+                } => Ok(ObjectStat { bytes, version }),
+                _ => Err(RemoteError::Unsupported),
+            },
         }
     }
 
@@ -111,7 +133,7 @@ impl RemoteObject {
         }
         // A gateway may answer `HEAD` with the length of its own empty body. No task reads an
         // empty file, so nothing else would notice.
-        Ok(self.get(None).await?.0)
+        Ok(self.get().await?.0)
     }
 
     async fn head(&self) -> Result<(ObjectStat, Attributes), RemoteError> {
@@ -141,25 +163,42 @@ impl RemoteObject {
         self.store.page.as_ref().ok_or(RemoteError::Unsupported)
     }
 
-    /// Reads a range, or the whole object.
-    pub async fn get(
-        &self,
-        range: Option<Range<u64>>,
-    ) -> Result<(ObjectStat, Pieces), RemoteError> {
-        let options = GetOptions {
-            range: range.map(GetRange::Bounded),
-            ..self.options()
-        };
+    /// Reads the whole object.
+    pub async fn get(&self) -> Result<(ObjectStat, Pieces), RemoteError> {
+        let answer = soon(self.store.objects.get_opts(&self.path, self.options())).await?;
+        Ok((ObjectStat::from(&answer.meta), pieces(answer)))
+    }
+
+    /// Asks for a range, or else for the whole object. The caller must count the bytes.
+    pub(crate) async fn get_part(&self, range: Option<Range<u64>>) -> Result<Part, RemoteError> {
+        let start = range.as_ref().map_or(0, |range| range.start);
+        let mut options = self.options();
+        options.extensions.insert(AnyPart(range.clone()));
+        options.range = range.map(GetRange::Bounded);
         let answer = soon(self.store.objects.get_opts(&self.path, options)).await?;
-        let found = ObjectStat::from(&answer.meta);
-        let pieces = futures_util::stream::unfold(answer.into_stream(), |mut body| async {
-            let piece = match tokio::time::timeout(STALL_TIMEOUT, body.next()).await {
-                Ok(piece) => piece?.map_err(RemoteError::from),
-                Err(_elapsed) => Err(RemoteError::stalled()),
-            };
-            Some((piece, body))
+
+        // A store in memory has no answers to fit.
+        let sent = answer.extensions.get().copied().unwrap_or(Sent {
+            first: answer.range.start,
+            size: Some(answer.meta.size),
+            is_range: true,
+            is_encoded: false,
         });
-        Ok((found, pieces.boxed()))
+        let problem = if sent.first > start {
+            "the server sends a later range than was requested"
+        } else if sent.is_encoded && sent.size.is_none() {
+            // No size would show that these are other bytes than the plan has seen.
+            "the server has begun to compress the file"
+        } else {
+            return Ok(Part {
+                bytes: sent.size,
+                version: ObjectStat::from(&answer.meta).version,
+                is_range: sent.is_range,
+                pieces: skip(pieces(answer), start - sent.first),
+            });
+        };
+        let detail = problem.to_owned();
+        Err(RemoteError::Temporary { detail })
     }
 
     /// Reads a small object, and returns it with its metadata.
@@ -177,6 +216,34 @@ impl RemoteObject {
         }
         Ok((bytes, meta))
     }
+}
+
+fn pieces(answer: GetResult) -> Pieces {
+    let pieces = futures_util::stream::unfold(answer.into_stream(), |mut body| async {
+        let piece = match tokio::time::timeout(STALL_TIMEOUT, body.next()).await {
+            Ok(piece) => piece?.map_err(RemoteError::from),
+            Err(_elapsed) => Err(RemoteError::stalled()),
+        };
+        Some((piece, body))
+    });
+    pieces.boxed()
+}
+
+/// Skips the first bytes of a stream.
+fn skip(pieces: Pieces, bytes: u64) -> Pieces {
+    let mut left = bytes;
+    pieces
+        .filter_map(move |piece| {
+            let piece = piece.map(|mut bytes| {
+                let passed = bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+                bytes.advance(passed);
+                left -= passed as u64;
+                bytes
+            });
+            let wanted = !matches!(&piece, Ok(bytes) if bytes.is_empty());
+            std::future::ready(wanted.then_some(piece))
+        })
+        .boxed()
 }
 
 /// Returns true for the attributes with which Hadoop, blobfuse and s3fs mark a folder.

@@ -9,16 +9,17 @@ use bytes::Bytes;
 use object_store::ClientOptions;
 use object_store::client::{HttpClient, HttpConnector};
 use reqwest::header::{
-    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, DATE, ETAG, HeaderName,
-    LAST_MODIFIED, RANGE,
+    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, DATE, ETAG, HeaderName, LAST_MODIFIED, RANGE,
 };
 use reqwest::{RequestBuilder, Response, StatusCode};
 use vivat_shared::networks::Networks;
 
 use super::breaker::{Breaker, GuardedClient};
 use super::error::RemoteError;
+use super::fitting::byte_range;
 use super::object::{ANSWER_TIMEOUT, ObjectStat, STALL_TIMEOUT};
 use super::spool::PieceSource;
+use super::tries::Reply;
 use super::web::{READ_TIMEOUT, client};
 
 /// Version prefix for a page whose server sends no size. Ledgers and records contain it.
@@ -101,11 +102,13 @@ impl Page {
     }
 
     async fn send(&self, request: RequestBuilder) -> Result<Response, RemoteError> {
-        let status = |answer: &reqwest::Result<Response>| {
-            answer.as_ref().ok().map(|answer| answer.status().as_u16())
+        let judge = |answer: &reqwest::Result<Response>| {
+            Some(answer.as_ref().map_or(Reply::Failed, |answer| {
+                Reply::from_answer(answer.status().as_u16(), answer.headers())
+            }))
         };
         let request = request.header(ACCEPT_ENCODING, "identity").send();
-        match tokio::time::timeout(ANSWER_TIMEOUT, self.breaker.send(request, status)).await {
+        match tokio::time::timeout(ANSWER_TIMEOUT, self.breaker.send(request, judge)).await {
             Ok(answer) => answer?.map_err(|error| RemoteError::of_request(&error)),
             Err(_elapsed) => Err(RemoteError::late()),
         }
@@ -188,17 +191,13 @@ fn header<'a>(answer: &'a Response, name: &HeaderName) -> Option<&'a str> {
     answer.headers().get(name)?.to_str().ok()
 }
 
-/// Returns a range of bytes like `0-9/100`. APIs use the same header to count their items.
-fn byte_range(answer: &Response) -> Option<&str> {
-    header(answer, &CONTENT_RANGE)?.strip_prefix("bytes ")
-}
-
 fn is_partial(answer: &Response) -> bool {
-    answer.status() == StatusCode::PARTIAL_CONTENT || byte_range(answer).is_some()
+    answer.status() == StatusCode::PARTIAL_CONTENT || byte_range(answer.headers()).is_some()
 }
 
 fn has_all_bytes(answer: &Response) -> bool {
-    let ends = byte_range(answer).and_then(|range| range.strip_prefix("0-")?.split_once('/'));
+    let ends =
+        byte_range(answer.headers()).and_then(|range| range.strip_prefix("0-")?.split_once('/'));
     ends.is_some_and(|(last, size)| {
         size.parse::<u64>()
             .is_ok_and(|size| size.checked_sub(1) == last.parse().ok())
@@ -207,7 +206,10 @@ fn has_all_bytes(answer: &Response) -> bool {
 
 /// Returns the size and version from the answer to a probe, if other ranges can be checked by them.
 fn versioned_stat(answer: &Response) -> Option<ObjectStat> {
-    let bytes = byte_range(answer)?.strip_prefix("0-0/")?.parse().ok()?;
+    let bytes = byte_range(answer.headers())?
+        .strip_prefix("0-0/")?
+        .parse()
+        .ok()?;
     // A server that compresses on demand may do so before or after it cuts the range.
     let is_encoded = header(answer, &CONTENT_ENCODING).is_some_and(|name| name != "identity");
     if is_encoded || header(answer, &CONTENT_LENGTH)? != "1" {
@@ -215,7 +217,7 @@ fn versioned_stat(answer: &Response) -> Option<ObjectStat> {
     }
 
     let modified = match header(answer, &LAST_MODIFIED) {
-        // The library refuses an answer with a time in another form.
+        // With a time in another form it is copied: ledgers have the checksums of such files.
         Some(time) => Some(rfc3339(time)?),
         None => None,
     };

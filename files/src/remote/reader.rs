@@ -1,8 +1,8 @@
 //! Reads a remote file for the engine: a task reads ahead, and the engine's thread waits for it.
 //!
-//! The task streams one range. If the stream breaks, it resumes at the same byte, and gives up
-//! after several tries in a row without progress. Every answer must have the version that the plan
-//! saw, so the engine gets bytes of one version, even if the object is replaced while it is read.
+//! The task streams one range. If the stream breaks or is short, it resumes at the same byte, and
+//! gives up after several tries in a row without progress. Every answer must have the version that
+//! the plan saw, so the engine gets bytes of one version, even if the object is replaced meanwhile.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use vivat_shared::delta::IMMUTABLE;
 use super::ahead::ReadAhead;
 use super::error::RemoteError;
 use super::location::Scheme;
-use super::object::{ObjectStat, Pieces, RemoteObject};
+use super::object::{ObjectStat, Part, Pieces, RemoteObject};
 use super::tries::Tries;
 use super::waiting::Waiting;
 
@@ -182,11 +182,10 @@ async fn stream(
 ) -> Result<(), InputError> {
     let room = Arc::new(Semaphore::new(READ_AHEAD_BYTES));
     let mut tries = Tries::new(TRIES_MAX, PAUSE_MAX);
-    let is_all = range == (0..object.planned.bytes);
     let mut position = range.start;
-    while position < range.end {
+    'requests: while position < range.end {
         let before = position;
-        let detail = match tries.run(object.open(position..range.end, is_all)).await {
+        let detail = match tries.run(object.open(position..range.end)).await {
             Ok(mut pieces) => loop {
                 match pieces.next().await {
                     Some(Ok(mut bytes)) => {
@@ -202,6 +201,11 @@ async fn stream(
                     }
                     Some(Err(RemoteError::Temporary { detail })) => break detail,
                     Some(Err(error)) => return Err(error.into()),
+                    // A server may send a shorter range than was requested.
+                    None if position > before => {
+                        tries.reset();
+                        continue 'requests;
+                    }
                     None => break "the server ended too early".to_owned(),
                 }
             },
@@ -273,29 +277,23 @@ impl Versioned {
         Ok(all.into())
     }
 
-    /// Opens a stream of a range, if the object still has the version that the plan saw. If the
-    /// server supports no ranges and all of the object is wanted, the whole object is read again
-    /// and its beginning is skipped.
-    async fn open(&self, range: Range<u64>, is_all: bool) -> Result<Pieces, Open> {
+    /// Opens a stream from the start of a range, if the object still has the version that the plan
+    /// saw.
+    async fn open(&self, range: Range<u64>) -> Result<Pieces, Open> {
         // A web server may send a whole file in chunks, without the size that a range has.
-        let is_web = self.object.scheme == Scheme::Web;
-        if is_web || range != (0..self.planned.bytes) || self.planned.version == IMMUTABLE {
-            let part = self.object.get(Some(range.clone())).await;
-            match part {
-                Ok((found, pieces)) => return self.checked(&found).map(|()| pieces),
-                Err(RemoteError::Unsupported) if is_all => {}
-                Err(RemoteError::Unsupported) if is_web => {
-                    // A cache may answer ranges only while it has the file.
-                    let detail = "the server no longer answers requests for ranges".to_owned();
-                    return Err(Open::Remote(RemoteError::Temporary { detail }));
-                }
-                Err(error) => return Err(Open::Remote(error)),
-            }
-        }
-        let all = self.object.get(None).await;
-        let (found, pieces) = all.map_err(Open::Remote)?;
-        self.checked(&found)?;
-        Ok(skip(pieces, range.start))
+        let needs_range = self.object.scheme == Scheme::Web
+            || range != (0..self.planned.bytes)
+            || self.planned.version == IMMUTABLE;
+        let part = self.object.get_part(needs_range.then_some(range)).await;
+        let Part {
+            bytes,
+            version,
+            pieces,
+            ..
+        } = part.map_err(Open::Remote)?;
+        let bytes = bytes.unwrap_or(self.planned.bytes);
+        self.checked(&ObjectStat { bytes, version })?;
+        Ok(pieces)
     }
 
     fn checked(&self, found: &ObjectStat) -> Result<(), Open> {
@@ -313,21 +311,4 @@ impl Versioned {
         }
         Ok(())
     }
-}
-
-/// Skips the first bytes of a stream.
-fn skip(pieces: Pieces, bytes: u64) -> Pieces {
-    let mut left = bytes;
-    pieces
-        .filter_map(move |piece| {
-            let piece = piece.map(|mut bytes| {
-                let passed = bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-                bytes.advance(passed);
-                left -= passed as u64;
-                bytes
-            });
-            let wanted = !matches!(&piece, Ok(bytes) if bytes.is_empty());
-            std::future::ready(wanted.then_some(piece))
-        })
-        .boxed()
 }

@@ -27,6 +27,8 @@ tokio::task_local! {
 pub struct Requests {
     is_retry: bool,
     outage: Mutex<Option<StoreOutage>>,
+    /// The last outage, with the end of its `Retry-After`.
+    put_off: Mutex<Option<(StoreOutage, Instant)>>,
     answered: Mutex<BTreeSet<String>>,
     /// The stores that have not answered since a request, with the time of that.
     unanswered: Mutex<BTreeMap<String, Instant>>,
@@ -111,13 +113,21 @@ impl Requests {
         }
     }
 
-    /// Keeps the first outage, which has caused the failure, unless a later one is more certain.
+    /// Returns the outage if this store has asked the attempt to wait, and that time is not over.
+    pub(super) fn put_off_by(&self, store: &str) -> Option<StoreOutage> {
+        let (outage, end) = self.put_off.lock().clone()?;
+        (outage.store == store && Instant::now() < end).then_some(outage)
+    }
+
+    /// Keeps the first outage, which has caused the failure, unless a later one tells more.
     pub(super) fn note_outage(&self, outage: StoreOutage) {
+        if self.put_off_by(&outage.store).is_none() {
+            let end = Instant::now() + outage.retry_after();
+            *self.put_off.lock() = Some((outage.clone(), end));
+        }
+        let rank = |outage: &StoreOutage| (outage.is_certain, outage.retry_after_ms);
         let mut kept = self.outage.lock();
-        if kept
-            .as_ref()
-            .is_none_or(|kept| outage.is_certain && !kept.is_certain)
-        {
+        if kept.as_ref().is_none_or(|kept| rank(&outage) > rank(kept)) {
             *kept = Some(outage);
         }
     }

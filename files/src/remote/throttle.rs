@@ -91,6 +91,7 @@ impl HttpConnector for Throttled {
         let client = HttpClient::new(ExplainingClient {
             client,
             settings: self.settings.clone(),
+            breaker: self.breaker.clone(),
             is_for_store: is_for_store.clone(),
         });
         let last = LastClient {

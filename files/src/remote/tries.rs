@@ -7,20 +7,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use reqwest::header::HeaderMap;
 use tokio::time::Instant;
 use vivat_client::Backoff;
 use vivat_shared::details::StoreOutage;
 
 use super::breaker::{Breaker, Turn};
-use super::client_wait::WaitForStore;
+use super::client_wait::{WaitForStore, describe};
 use super::error::RemoteError;
 use super::requests::Requests;
+use super::retry_after::retry_after;
 
 /// Number of tries of one call. With the pauses between them they take about four seconds.
 const TRIES_MAX: u32 = 6;
 /// Pauses between them.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// A call obeys `Retry-After` by itself for so long in all. A longer wait is the job's, because
+/// that frees the slot, shows the reason, and ends with `--outage-wait`.
+pub(super) const PUT_OFF_MAX: Duration = Duration::from_secs(5);
 
 tokio::task_local! {
     static CURRENT: Arc<Call>;
@@ -31,8 +36,8 @@ tokio::task_local! {
 pub(super) enum Reply {
     /// The store works, even if it has refused this request.
     Served,
-    /// The store has asked for patience, with 429 or 503.
-    Busy,
+    /// The store has asked for patience, with 429 or 503. The time is that of `Retry-After`, or 0.
+    Busy(Duration),
     /// Another 5xx, or no answer.
     Failed,
     /// It was not sent, because other calls of the attempt have met this outage.
@@ -40,12 +45,13 @@ pub(super) enum Reply {
 }
 
 impl Reply {
-    pub(super) fn from_status(status: Option<u16>) -> Self {
-        match status {
-            Some(429 | 503) => Self::Busy,
+    pub(super) fn from_answer(status: u16, headers: &HeaderMap) -> Self {
+        match (status, retry_after(headers)) {
+            (429 | 503, wait) => Self::Busy(wait.unwrap_or_default()),
+            (202 | 408 | 500 | 502 | 504.., Some(wait)) => Self::Busy(wait),
             // 501 says that the store lacks an operation.
-            Some(500 | 502 | 504..) | None => Self::Failed,
-            Some(_) => Self::Served,
+            (500 | 502 | 504.., None) => Self::Failed,
+            _ => Self::Served,
         }
     }
 }
@@ -72,7 +78,7 @@ impl Call {
     pub(super) fn is_put_off() -> bool {
         Self::current().is_some_and(|call| {
             let state = call.0.lock();
-            matches!(state.last, Some((_, Reply::Busy | Reply::HeldBack(_))))
+            matches!(state.last, Some((_, Reply::Busy(_) | Reply::HeldBack(_))))
         })
     }
 
@@ -87,6 +93,11 @@ impl Call {
     /// Keeps the turn until the try ends, or a request is served.
     pub(super) fn keep_turn(&self, turn: Turn) {
         self.0.lock().turn = Some(turn);
+    }
+
+    /// Forgets the last request, which has told nothing about the store.
+    pub(super) fn forget_reply(&self) {
+        self.0.lock().last = None;
     }
 
     pub(super) fn note_reply(&self, breaker: &Arc<Breaker>, reply: Reply) {
@@ -112,6 +123,8 @@ pub(super) struct Tries {
     failed: u32,
     tries_max: u32,
     backoff: Backoff,
+    /// For how long it has obeyed `Retry-After`.
+    put_off: Duration,
     client_wait: WaitForStore,
 }
 
@@ -127,6 +140,7 @@ impl Tries {
             failed: 0,
             tries_max,
             backoff: Backoff::new(PAUSE_MIN, pause_max),
+            put_off: Duration::ZERO,
             client_wait: WaitForStore::default(),
         }
     }
@@ -145,6 +159,7 @@ impl Tries {
     pub(super) fn reset(&mut self) {
         self.failed = 0;
         self.backoff.reset();
+        self.put_off = Duration::ZERO;
         self.client_wait = WaitForStore::default();
     }
 
@@ -156,8 +171,15 @@ impl Tries {
     pub(super) async fn pause(&mut self, detail: String) -> Result<(), String> {
         self.failed = self.failed.saturating_add(1);
         let absent = self.end_try(&detail);
-        if self.failed < self.tries_max && !absent.as_ref().is_some_and(|absent| absent.is_last) {
-            tokio::time::sleep(self.backoff.pause()).await;
+        let outage = absent.as_ref().map(|absent| &absent.outage);
+        let asked = outage.map_or(Duration::ZERO, StoreOutage::retry_after);
+        let detail = outage.map_or(detail, |outage| outage.answer.clone());
+        self.put_off += asked;
+        let is_last = self.failed >= self.tries_max
+            || self.put_off > PUT_OFF_MAX
+            || absent.as_ref().is_some_and(|absent| absent.is_last);
+        if !is_last {
+            tokio::time::sleep(self.backoff.pause().max(asked)).await;
             return Ok(());
         }
 
@@ -172,6 +194,7 @@ impl Tries {
             if self.client_wait.pause(&absent.outage).await {
                 // The breaker gives a new call one try.
                 self.call.0.lock().began = Instant::now();
+                self.put_off = Duration::ZERO;
                 return Ok(());
             }
             detail += &self.client_wait.describe_end(&absent.outage);
@@ -189,10 +212,10 @@ impl Tries {
             (state.last.take(), state.turn.take())
         };
         let (breaker, reply) = last?;
-        let is_certain = match reply {
+        let (is_certain, asked) = match reply {
             Reply::Served => return None,
-            Reply::Busy => true,
-            Reply::Failed => false,
+            Reply::Busy(asked) => (true, asked),
+            Reply::Failed => (false, Duration::ZERO),
             Reply::HeldBack(outage) => {
                 return Some(Absent {
                     breaker,
@@ -202,10 +225,16 @@ impl Tries {
             }
         };
 
+        let answer = if asked.is_zero() {
+            detail.to_owned()
+        } else {
+            format!("{detail}, and asks to wait {}", describe(asked))
+        };
         let outage = StoreOutage {
             store: breaker.store().to_owned(),
-            answer: detail.to_owned(),
+            answer,
             is_certain,
+            retry_after_ms: u64::try_from(asked.as_millis()).unwrap_or(u64::MAX),
         };
         breaker.note_failure(is_certain, self.failed);
         let is_last = turn.is_some_and(|mut turn| turn.note_failure(&self.call, outage.clone()));

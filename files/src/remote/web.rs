@@ -22,6 +22,7 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// stalls separately.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 const REDIRECTIONS_MAX: usize = 10;
+const HEADERS_MAX: usize = 1_000;
 
 /// Cloud credential endpoints that are not link-local: AWS (IPv6), Google (IPv6) and Alibaba.
 const TELLERS: [IpAddr; 3] = [
@@ -123,7 +124,12 @@ fn client_with(
         .timeout(request_timeout)
         .connect_timeout(CONNECT_TIMEOUT)
         .dns_resolver(Arc::new(Resolver { networks }))
-        .redirect(redirects);
+        .redirect(redirects)
+        // Other clients take such headers, too.
+        .http1_max_headers(HEADERS_MAX)
+        .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_allow_spaces_after_header_name_in_responses(true)
+        .http1_ignore_invalid_headers_in_responses(true);
     if open.are_all() {
         return client.build();
     }

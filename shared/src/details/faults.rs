@@ -4,6 +4,8 @@
 //! `apply` acts on all of these from level 5 on, or makes them. So their fields, keys and rules
 //! change only with a new level.
 
+use std::time::Duration;
+
 use prost::Message;
 
 use super::{Detail, Rule, Scope};
@@ -111,6 +113,17 @@ pub struct StoreOutage {
     /// if the job has a [`StoreAnswered`] for this store.
     #[prost(bool, tag = "3")]
     pub is_certain: bool,
+    /// For how long the store wants no further request. 0 if it has not said that.
+    #[prost(uint64, tag = "4")]
+    pub retry_after_ms: u64,
+}
+
+impl StoreOutage {
+    /// Returns [`Self::retry_after_ms`] as a duration.
+    #[must_use]
+    pub fn retry_after(&self) -> Duration {
+        Duration::from_millis(self.retry_after_ms)
+    }
 }
 
 impl Detail for StoreOutage {

@@ -15,6 +15,16 @@ pub fn group_memory_bytes() -> Option<u64> {
     Membership::read().memory_bytes(Path::new(USUAL_MOUNT))
 }
 
+/// Returns the memory beyond which the kernel slows this process down. Only version 2 has that.
+#[must_use]
+pub fn group_memory_high_bytes() -> Option<u64> {
+    let (membership, usual) = (Membership::read(), PathBuf::from(USUAL_MOUNT));
+    let places = membership.places(Hierarchy::Unified, usual);
+    places
+        .filter_map(|(mount, group)| lowest(&mount, group, "memory.high"))
+        .min()
+}
+
 /// A tree of control groups.
 #[derive(Clone, Copy)]
 enum Hierarchy {
@@ -31,17 +41,19 @@ impl Hierarchy {
             Self::Memory => ("memory.limit_in_bytes", inherited_bytes(mount)),
             Self::Unified => ("memory.max", None),
         };
-        group
-            .ancestors()
-            .filter_map(|group| {
-                read_text(&mount.join(group).join(file))
-                    .trim()
-                    .parse::<u64>()
-                    .ok()
-            })
+        lowest(mount, group, file)
+            .into_iter()
             .chain(inherited)
             .min()
     }
+}
+
+/// Returns the lowest number in the files with this name, from a group up to the mount point.
+fn lowest(mount: &Path, group: &Path, file: &str) -> Option<u64> {
+    let texts = group
+        .ancestors()
+        .map(|group| read_text(&mount.join(group).join(file)));
+    texts.filter_map(|text| text.trim().parse().ok()).min()
 }
 
 /// Returns the limit of the groups that a container cannot see. Only version 1 tells it.
@@ -81,15 +93,24 @@ impl Membership {
             (Hierarchy::Memory, usual_mount.join("memory")),
             (Hierarchy::Unified, usual_mount.to_owned()),
         ] {
-            // A container may see the host's path of its group, and that group at the top.
-            let group = self.group(hierarchy).unwrap_or_default();
-            let usual = (mount, Path::new(group.trim_start_matches('/')));
-            let listed = self.mounted(hierarchy).filter(|listed| *listed != usual);
-            for (mount, group) in listed.into_iter().chain([usual]) {
+            for (mount, group) in self.places(hierarchy, mount) {
                 limits.extend(hierarchy.memory_bytes(&mount, group));
             }
         }
         limits.into_iter().min()
+    }
+
+    /// Returns the mount points at which the process's group may be, each with the group's path.
+    fn places(
+        &self,
+        hierarchy: Hierarchy,
+        usual_mount: PathBuf,
+    ) -> impl Iterator<Item = (PathBuf, &Path)> {
+        // A container may see the host's path of its group, and that group at the top.
+        let group = self.group(hierarchy).unwrap_or_default();
+        let usual = (usual_mount, Path::new(group.trim_start_matches('/')));
+        let listed = self.mounted(hierarchy).filter(|listed| *listed != usual);
+        listed.into_iter().chain([usual])
     }
 
     fn group(&self, hierarchy: Hierarchy) -> Option<&str> {

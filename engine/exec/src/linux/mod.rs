@@ -28,11 +28,12 @@ use vivat_shared::commands::{MissingPart, SandboxPart};
 pub(super) use files::is_supported as confines_files;
 pub(super) use group::Group;
 pub use group::delegated;
-pub use hierarchy::group_memory_bytes;
+pub use hierarchy::{group_memory_bytes, group_memory_high_bytes};
 pub(super) use private::private_folders;
 pub(super) use processes::{below, cpu_time, kill_all};
 pub(super) use user::{Lease, can_change_users};
 
+use super::child_end::watch_in_thread;
 use super::confinement::Confinement;
 use super::stage::TASKS_MAX;
 use calls::{Sockets, Truncation};
@@ -75,7 +76,8 @@ pub(super) fn adopt_orphans() -> io::Result<()> {
 
 /// Returns a descriptor that becomes readable when this child ends. Does not wait for the child.
 pub(super) fn end_of(child: Pid) -> io::Result<OwnedFd> {
-    Ok(pidfd_open(child, PidfdFlags::empty())?)
+    // Linux has this call since 5.3, and the filters of old containers refuse it.
+    pidfd_open(child, PidfdFlags::empty()).or_else(|_| watch_in_thread(child))
 }
 
 /// Returns the limit for processes. The kernel counts all processes of a user. If the command's

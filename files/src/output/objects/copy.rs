@@ -43,7 +43,7 @@ impl Objects {
 }
 
 pub(super) async fn checksum(object: &RemoteObject) -> Result<u32, RemoteError> {
-    let ((_, mut pieces), mut sum) = (object.get(None).await?, 0);
+    let ((_, mut pieces), mut sum) = (object.get().await?, 0);
     while let Some(piece) = pieces.try_next().await? {
         sum = crc32c::crc32c_append(sum, &piece);
     }
@@ -68,7 +68,7 @@ async fn read_and_write(
         None
     };
     let piece_bytes = usize::try_from(remote::piece_bytes(bytes, 0)).unwrap_or(usize::MAX);
-    let (_, mut pieces) = from.get(None).await?;
+    let (_, mut pieces) = from.get().await?;
     let upload = soon(to.store.objects.put_multipart(&to.path)).await?;
     let mut upload = WriteMultipart::new_with_chunk_size(upload, piece_bytes);
     while let Some(piece) = pieces.try_next().await? {

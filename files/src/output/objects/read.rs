@@ -183,8 +183,8 @@ impl Copy {
     ) -> Result<(), CopyError> {
         let range = self.position..self.bytes;
         let object = &self.object;
-        let got = retry_for(|| object.get(Some(range.clone()))).await;
-        let (_, mut pieces) = got.map_err(ControlFlow::Continue)?;
+        let got = retry_for(|| object.get_part(Some(range.clone()))).await;
+        let mut pieces = got.map_err(ControlFlow::Continue)?.pieces;
         while let Some(piece) = pieces.next().await {
             let piece = piece.map_err(ControlFlow::Continue)?;
             write(&piece).map_err(ControlFlow::Break)?;

@@ -38,6 +38,11 @@ pub(super) fn note_outage(
     }
     let age_ms = state.age_ms;
     let limit_ms = outage_wait_ms(job.current_step()?);
+    let retry_after_ms = if state.level >= Level::V0_7 {
+        outage.retry_after_ms
+    } else {
+        0
+    };
     outage.store = bounded(&outage.store);
     outage.answer = bounded(&outage.answer);
     // Without an answer, the fault may be this worker's own firewall or name server.
@@ -65,6 +70,7 @@ pub(super) fn note_outage(
     wait.store = outage.store;
     wait.answer = outage.answer;
     wait.note_failure(id, age_ms, limit_ms);
+    wait.put_off(age_ms.saturating_add(retry_after_ms), limit_ms);
     Some(OutageResponse::Wait)
 }
 

@@ -108,4 +108,10 @@ impl StoreWait {
         self.next_try_age_ms = age_ms.saturating_add(pause_ms - jitter_ms).min(end_age_ms);
         self.tries = self.tries.saturating_add(1);
     }
+
+    /// Keeps the gate closed until the age that the store has named, within `limit_ms`.
+    pub(crate) fn put_off(&mut self, until_age_ms: u64, limit_ms: u64) {
+        let end_age_ms = self.since_age_ms.saturating_add(limit_ms);
+        self.next_try_age_ms = self.next_try_age_ms.max(until_age_ms.min(end_age_ms));
+    }
 }

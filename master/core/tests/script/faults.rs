@@ -61,6 +61,7 @@ pub(super) fn with_faults(mut run: RunReport, words: &Words<'_>) -> RunReport {
             store: STORE.to_owned(),
             answer: "no service".to_owned(),
             is_certain: *away == "certain",
+            retry_after_ms: (words.options.get("retry-after")).map_or(0, |ms| words.value(ms)),
         });
     }
     if words.has("answered") {

@@ -148,6 +148,7 @@ fn miss_store(world: &mut World, told: &mut Details) -> Outcome {
         store: "s3://lake".to_owned(),
         answer: "503".to_owned(),
         is_certain: true,
+        retry_after_ms: 0,
     });
     let detail = "the store is away".to_owned();
     failed(FailureCause::Storage { detail })

@@ -1,0 +1,112 @@
+//! Fits the answers of servers to the object-store library, which refuses some that HTTP allows.
+//!
+//! - Bytes beyond ASCII in a header become `%C3%A4`.
+//! - A `Last-Modified` in an old form gets the usual one.
+//! - An answer with another part of the file than was requested, or without a length, claims to be
+//!   what was requested. [`Sent`] then tells what it is.
+
+use std::ops::Range;
+use std::time::UNIX_EPOCH;
+
+use chrono::DateTime;
+use object_store::client::HttpResponse;
+use percent_encoding::{AsciiSet, percent_encode};
+use reqwest::StatusCode;
+use reqwest::header::{
+    CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, HeaderValue, LAST_MODIFIED,
+};
+
+/// The extension of a request whose sender takes any part of the file, and looks at [`Sent`].
+#[derive(Debug, Clone)]
+pub(super) struct AnyPart(pub(super) Option<Range<u64>>);
+
+/// The extension of an answer that tells which part of the file it has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Sent {
+    /// The offset of its first byte.
+    pub(super) first: u64,
+    /// The size of the file, if the server tells it.
+    pub(super) size: Option<u64>,
+    pub(super) is_range: bool,
+    /// It has a `Content-Encoding`.
+    pub(super) is_encoded: bool,
+}
+
+impl Sent {
+    /// Returns `None` for an error, and for a range that does not say where it begins.
+    fn from_answer(status: StatusCode, headers: &HeaderMap) -> Option<Self> {
+        let text = |name| headers.get(name)?.to_str().ok();
+        let is_encoded = text(CONTENT_ENCODING).is_some_and(|name| !is_identity(name));
+        let (first, size, is_range) = match (status.as_u16(), byte_range(headers)) {
+            // Some servers send a range with the status 200.
+            (200 | 203 | 206, Some(range)) => {
+                let (first, rest) = range.split_once('-')?;
+                (
+                    first.parse().ok()?,
+                    rest.split_once('/')?.1.parse().ok(),
+                    true,
+                )
+            }
+            (200 | 203, None) => {
+                let length = text(CONTENT_LENGTH).and_then(|length| length.parse().ok());
+                (0, length, false)
+            }
+            _ => return None,
+        };
+        Some(Self {
+            first,
+            size,
+            is_range,
+            is_encoded,
+        })
+    }
+}
+
+fn is_identity(encoding: &str) -> bool {
+    encoding.is_empty() || encoding.eq_ignore_ascii_case("identity")
+}
+
+/// Returns a range of bytes like `0-9/100`. APIs use the same header to count their items.
+pub(super) fn byte_range(headers: &HeaderMap) -> Option<&str> {
+    let (unit, range) = headers.get(CONTENT_RANGE)?.to_str().ok()?.split_once(' ')?;
+    unit.eq_ignore_ascii_case("bytes").then_some(range)
+}
+
+/// Returns a value as [`fit_headers`] leaves it.
+pub(super) fn in_ascii(value: &[u8]) -> String {
+    percent_encode(value, &AsciiSet::EMPTY).to_string()
+}
+
+pub(super) fn fit_headers(headers: &mut HeaderMap) {
+    for value in headers.values_mut() {
+        if value.to_str().is_err() {
+            let ascii = in_ascii(value.as_bytes());
+            *value = HeaderValue::try_from(ascii).unwrap_or(HeaderValue::from_static(""));
+        }
+    }
+    if let Some(value) = headers.get_mut(LAST_MODIFIED)
+        && let Ok(text) = value.to_str()
+        && DateTime::parse_from_rfc2822(text).is_err()
+    {
+        // The library takes 1970 for no time.
+        let time = httpdate::parse_http_date(text).unwrap_or(UNIX_EPOCH);
+        *value = header_value(httpdate::fmt_http_date(time));
+    }
+}
+
+pub(super) fn fit_part(answer: &mut HttpResponse, wanted: &AnyPart) {
+    let Some(sent) = Sent::from_answer(answer.status(), answer.headers()) else {
+        return;
+    };
+    answer.extensions_mut().insert(sent);
+    answer.headers_mut().insert(CONTENT_LENGTH, 0.into());
+    if let Some(Range { start, end }) = wanted.0 {
+        *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
+        let range = header_value(format!("bytes {start}-{}/{end}", end.saturating_sub(1)));
+        answer.headers_mut().insert(CONTENT_RANGE, range);
+    }
+}
+
+fn header_value(text: String) -> HeaderValue {
+    HeaderValue::try_from(text).expect("a date and a range are ASCII")
+}
