@@ -41,7 +41,7 @@ OF_ALL = [
 OF_THE_WEB = [
     *list(HEADERS)[6:],
     *("weak tag", "new tags", "no date", "no ranges", "refuses ranges", "status 203"),
-    *("no length", "compresses", "redirects", "bytes in redirect"),
+    *("no length", "compresses", "compresses ranges", "redirects", "bytes in redirect"),
 ]
 # The habits that strike only so often in one job. More would be an outage.
 STRIKES_MAX = 3
@@ -174,6 +174,14 @@ class Answer:
         total = "*" if server.has("unknown size", 0.4) else size
         self.add(f"Content-Range: {unit} {start}-{end - 1}/{total}")
         self.status, self.body = 206, self.body[start:end]
+        # HTTP forbids this, but proxies do it.
+        if (
+            end - start > 100
+            and "compresses" not in server.habits
+            and server.has("compresses ranges")
+        ):
+            self.body = gzip.compress(self.body)
+            self.add("Content-Encoding: gzip")
 
     def encode(self) -> bytes:
         server, body = self.server, self.body

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from distant_store import Answer, DistantStore, Handler, error
+from slow_cases import slow
 
 from vivat.command import binary
 
@@ -33,6 +34,8 @@ class Cloud(DistantStore):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.has_role = False
         self.asked_for_role = False
+        # What the service of a container answers, before it gives credentials.
+        self.refusals: list[tuple[int, str]] = []
         # The keys and regions of the last job.
         self.signers: set[tuple[str, str]] = set()
 
@@ -69,6 +72,11 @@ class CloudHandler(Handler):
             self.server.asked_for_role = True
             body = json.dumps(ROLE) if self.path.endswith("/name") else "name"
             self.send(200 if self.server.has_role else 404, {}, body.encode())
+            return
+        if self.path == "/container":
+            refusals = self.server.refusals
+            status, body = refusals.pop() if refusals else (200, json.dumps(ROLE))
+            self.send(status, {}, body.encode())
             return
         signature = self.headers.get("Authorization", "")
         self.server.signers.update(re.findall(r"Credential=(\w+)/\d+/([\w-]+)", signature))
@@ -111,6 +119,24 @@ def test_profile_counts_only_without_other_credentials(cloud: Cloud) -> None:
     cloud.has_role = True
     assert not cloud.sql(QUERY, **server)
     assert cloud.signers == {("role", "us-east-1")}
+
+
+@pytest.mark.parametrize(
+    ("status", "body"),
+    [
+        (400, "<Error><Code>Throttling</Code></Error>"),
+        slow(400, '{"error": "temporarily_unavailable"}'),
+        slow(429, ""),
+    ],
+)
+def test_token_service_that_throttles_is_an_outage(cloud: Cloud, status: int, body: str) -> None:
+    variables = {"AWS_ENDPOINT_URL": cloud.url, "AWS_ALLOW_HTTP": "true"}
+    variables["AWS_CONTAINER_CREDENTIALS_FULL_URI"] = f"{cloud.url}/container"
+    # An attempt has six tries, so only a job that waits gets past these.
+    cloud.refusals = [(status, body)] * 8
+    assert not cloud.sql(QUERY, "--max-attempts=1", **variables)
+    cloud.refusals = [(400, "<Error><Code>InvalidIdentityToken</Code></Error>")] * 8
+    assert "may be wrong, or have expired" in cloud.sql(QUERY, **variables)
 
 
 def test_secret_takes_nothing_from_the_environment_or_the_machine(cloud: Cloud) -> None:

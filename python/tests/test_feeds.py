@@ -131,6 +131,12 @@ def test_positions_of_a_log_that_are_ordered_as_texts_get_a_warning() -> None:
     assert "`0/FFFFFF` counts as newer than `0/1000000`" in said
 
 
+def test_month_with_two_digits_is_refused() -> None:
+    create(id=[1], v=["Sep-26"])
+    said = write("select 1 as id, 'Oct-26' as v", "--merge-on=id", "--newest-by=v", code=2)
+    assert "strptime(v, '%b-%y')" in said
+
+
 def pretend_release(release: str, version: int) -> None:
     """Makes a commit look like one of a release that recorded no spellings."""
     commit = Path(f"lake/_delta_log/{version:020}.json")
@@ -150,6 +156,11 @@ def test_merge_prints_a_key_as_the_job_that_has_filled_its_table(release: str | 
     for _ in range(2):
         assert "`1.1` in the form of their guessed type" in write(query, "--merge-on=k", "-q")
         assert column("k") == ["2026-01-01T10:00:00/1.10", "2026-01-01T10:00:00/2.25"]
+
+    write("select 'other' as k", "--overwrite")
+    subprocess.run([binary(), "sql", "restore 'lake' to version 0"], check=True)
+    write(query, "--merge-on=k")
+    assert len(column("k")) == 2
 
     write("select 'other' as k", "--overwrite")
     write(query, "--merge-on=k")

@@ -1,9 +1,9 @@
 """A search over the ways in which a web server or a store may answer.
 
-A job reads the bytes of one version of the file. It may fail only if the file changes or never
-arrives, and must then name that. curl shows that the server is fair. VIVAT_SEEDS and
-VIVAT_FIRST_SEED choose the seeds, and `pytest -s` shows the counts. With VIVAT_RELEASED, a job may
-not fail where that binary reads the file.
+A job reads the bytes of one version of the file. It may fail only for one of the `CAUSES`, and
+must then name that. curl shows that the server is fair. VIVAT_SEEDS and VIVAT_FIRST_SEED choose the
+seeds, and `pytest -s` shows the counts. With VIVAT_RELEASED, a job may not fail where that binary
+reads the file.
 """
 
 from __future__ import annotations
@@ -31,13 +31,17 @@ from random_server import OF_ALL, OF_THE_WEB, Server, draw_habits
 from vivat.command import binary
 
 # Together they have every habit and reader.
-GATE_SEEDS = [10, 28, 30, 44, 110, 139, 219, 226, 242, 346, 370]
+GATE_SEEDS = [30, 68, 69, 84, 86, 87, 105, 131, 223, 251, 271, 370, 380]
 READERS = ["csv", "split csv", "parquet", "each"]
 # Jobs mostly wait for their pauses.
 JOBS_AT_ONCE = 6
 LONG_RUN_SEEDS = 500
 # What a job must say if it fails with one of these habits.
-CAUSES = {"changes": ["changed"], "always breaks": ["broke", "ended too early"]}
+CAUSES = {
+    "changes": ["changed"],
+    "always breaks": ["broke", "ended too early"],
+    "compresses ranges": ["compress"],
+}
 
 
 class Case(NamedTuple):
@@ -90,7 +94,7 @@ def run_job(case: Case, program: str) -> tuple[subprocess.CompletedProcess[str],
         if case.reader == "each":
             words = ["each", url, "-q", "--output=out", "--stdout=copy", "--", "cat", "{}"]
         # Each further attempt would take as long to fail.
-        words[1:1] = ["--max-attempts=1"] * ("always breaks" in case.habits)
+        words[1:1] = ["--max-attempts=1"] * bool(case.habits & CAUSES.keys())
         keys = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_ALLOW_HTTP": "true"}
         ended = subprocess.run(
             [program, *words],
@@ -98,10 +102,11 @@ def run_job(case: Case, program: str) -> tuple[subprocess.CompletedProcess[str],
             env=os.environ | keys | {"AWS_ENDPOINT_URL": address},
             capture_output=True,
             text=True,
+            errors="replace",
             timeout=DEADLINE_SECONDS,
         )
         if case.reader == "each" and ended.returncode == 0:
-            with open(f"{folder}/out/copy") as copy:
+            with open(f"{folder}/out/copy", errors="replace") as copy:
                 ended.stdout = copy.read()
     return ended, server
 

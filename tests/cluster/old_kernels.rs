@@ -40,7 +40,7 @@ fn jobs_run_and_the_sandbox_says_what_it_lacks() {
     assert_eq!(cluster.run(&query), b"total\n3\n");
     let exec = "run exec in.csv -p mapper=cat --max-attempts 1 --overwrite --output lines";
     run(&cluster, exec, 0);
-    assert!(output_bytes(&cluster.path("lines")).starts_with(b"1"));
+    assert_eq!(output_bytes(&cluster.path("lines")), b"n\n1\n2\n");
     run(
         &cluster,
         "each in.csv --output counts --stdout n -- grep -c . {}",

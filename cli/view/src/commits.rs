@@ -98,9 +98,10 @@ pub fn key_warnings(job: &JobView) -> Vec<Remark> {
     }
     for PrintedKey { name, example } in job.details.all() {
         let text = format!(
-            "the key `{name}` has values like `{example}` in the form of their guessed type, as \
-             the table has them. Other files may get another form: to fix it, cast the value to \
-             its type; to keep the texts, merge the files into a new table"
+            "the key `{name}` has values like `{example}` in the form of their guessed type, \
+             because an earlier job may have filled the table that way. That form depends on the \
+             other values: to fix it, cast the value to its type; if the table has the texts as \
+             they are written, name the type `text` with `read(..., types = ...)`"
         );
         remarks.push(Remark::new("printed-key", text));
     }
@@ -129,7 +130,10 @@ fn merge_remarks(details: &Details) -> Vec<Remark> {
     } in details.all()
     {
         let text = if other.is_empty() {
-            format!("the key has `{name}` as it is written, like `{example}`")
+            format!(
+                "the key has `{name}` as it is written, like `{example}`; rows in which the table \
+                 spells it in another way are other rows"
+            )
         } else {
             format!(
                 "the key `{name}` is text, because `{example}` and `{other}` would otherwise be \

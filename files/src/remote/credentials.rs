@@ -134,9 +134,11 @@ impl ExplainingClient {
             return Err(RemoteError::Denied { detail }.into());
         }
         let reply = Reply::from_answer(status, &head.headers);
+        // A proxy may answer 503 for a machine that has no such service.
+        let is_believed = !is_machine || status == 429;
         Err(Unfetched {
             error: RemoteError::Temporary { detail },
-            reply: (reply != Reply::Served).then_some(reply),
+            reply: (reply != Reply::Served && is_believed).then_some(reply),
         })
     }
 

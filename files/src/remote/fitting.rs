@@ -30,6 +30,8 @@ pub(super) struct Sent {
     pub(super) is_range: bool,
     /// It has a `Content-Encoding`.
     pub(super) is_encoded: bool,
+    /// It has a `Content-Length`, and that fits its range.
+    pub(super) has_its_length: bool,
 }
 
 impl Sent {
@@ -37,28 +39,31 @@ impl Sent {
     fn from_answer(status: StatusCode, headers: &HeaderMap) -> Option<Self> {
         let text = |name| headers.get(name)?.to_str().ok();
         let is_encoded = text(CONTENT_ENCODING).is_some_and(|name| !is_identity(name));
-        let (first, size, is_range) = match (status.as_u16(), byte_range(headers)) {
+        let length = text(CONTENT_LENGTH).and_then(|length| length.parse().ok());
+        let whole = Self {
+            first: 0,
+            size: length,
+            is_range: false,
+            is_encoded,
+            has_its_length: length.is_some(),
+        };
+        match (status.as_u16(), byte_range(headers)) {
+            (200 | 203, None) => Some(whole),
             // Some servers send a range with the status 200.
             (200 | 203 | 206, Some(range)) => {
                 let (first, rest) = range.split_once('-')?;
-                (
-                    first.parse().ok()?,
-                    rest.split_once('/')?.1.parse().ok(),
-                    true,
-                )
+                let (last, size) = rest.split_once('/')?;
+                let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+                Some(Self {
+                    first,
+                    size: size.parse().ok(),
+                    is_range: true,
+                    has_its_length: length == Some(last.checked_sub(first)?.checked_add(1)?),
+                    ..whole
+                })
             }
-            (200 | 203, None) => {
-                let length = text(CONTENT_LENGTH).and_then(|length| length.parse().ok());
-                (0, length, false)
-            }
-            _ => return None,
-        };
-        Some(Self {
-            first,
-            size,
-            is_range,
-            is_encoded,
-        })
+            _ => None,
+        }
     }
 }
 

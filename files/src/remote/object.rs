@@ -183,11 +183,13 @@ impl RemoteObject {
             size: Some(answer.meta.size),
             is_range: true,
             is_encoded: false,
+            has_its_length: true,
         });
         let problem = if sent.first > start {
             "the server sends a later range than was requested"
-        } else if sent.is_encoded && sent.size.is_none() {
-            // No size would show that these are other bytes than the plan has seen.
+        } else if sent.is_encoded && (self.scheme == Scheme::Web || !sent.has_its_length) {
+            // A web file is read by ranges only if the plan has seen no encoding. A store sends an
+            // encoded object as it is, which its length shows.
             "the server has begun to compress the file"
         } else {
             return Ok(Part {

@@ -12,8 +12,10 @@ pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = |name| headers.get(name)?.to_str().ok();
     let date = |name| httpdate::parse_http_date(text(name)?).ok();
     let wait = match text(RETRY_AFTER)?.parse::<f64>() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds.min(WAIT_MAX.as_secs_f64())).ok()?,
-        Err(_) => {
+        Ok(seconds) if seconds.is_finite() => {
+            Duration::try_from_secs_f64(seconds.min(WAIT_MAX.as_secs_f64())).ok()?
+        }
+        Ok(_) | Err(_) => {
             // The server's clock may differ from ours.
             let now = date(DATE).unwrap_or_else(SystemTime::now);
             date(RETRY_AFTER)?.duration_since(now).unwrap_or_default()
@@ -35,6 +37,7 @@ mod tests {
             ("Thu Jan  1 07:00:00 2026", Some(0)),
             ("99999999999999999999999", Some(WAIT_MAX.as_secs())),
             ("-1", None),
+            ("NaN", None),
             ("soon", None),
         ] {
             let headers = HeaderMap::from_iter([

@@ -241,7 +241,9 @@ impl<'a> AsWritten<'a> {
         // All files print a time in one form. The places of a decimal depend on the others.
         let is_unsafe = |one: &&Guessed<'_>| {
             let (form, data_type) = (&one.guess.form, &one.guess.data_type);
-            one.is_changed_by_printing() && (data_type.is_numeric() || form.may_join_in(data_type))
+            let has_places = data_type.is_numeric() && !data_type.is_integer();
+            let is_ambiguous = data_type.is_integer() || form.may_join_in(data_type);
+            has_places || is_ambiguous && one.is_changed_by_printing()
         };
         if let Some(one) = guessed.iter().find(is_unsafe) {
             let example = &one.guess.form.example;

@@ -68,8 +68,14 @@ fn has_printed(log: &WholeInput, key: &str, cancel: &CancelFlag) -> Result<bool,
     let (newest, older) = commits.split_at(commits.len().min(1));
 
     let mut was_printed = false;
+    let mut restored = u64::MAX;
     for batch in once(newest).chain(older.chunks(COMMITS_AT_ONCE)) {
-        for info in commit_infos(batch, cancel)? {
+        for ((version, _), info) in batch.iter().zip(commit_infos(batch, cancel)?) {
+            // A restore has undone the commits after its version.
+            if *version > restored {
+                continue;
+            }
+            restored = restored_version(&info).unwrap_or(restored);
             match info[PRINTED_COLUMNS][key].as_bool() {
                 // Only merges record that they have not printed.
                 Some(false) => return Ok(false),
@@ -83,6 +89,12 @@ fn has_printed(log: &WholeInput, key: &str, cancel: &CancelFlag) -> Result<bool,
         }
     }
     Ok(was_printed)
+}
+
+fn restored_version(info: &Value) -> Option<u64> {
+    let version = &info["operationParameters"]["version"];
+    let version = version.as_u64().or_else(|| version.as_str()?.parse().ok());
+    version.filter(|_| info["operation"] == "RESTORE")
 }
 
 fn is_of_printing_engine(info: &Value) -> bool {

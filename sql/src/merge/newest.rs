@@ -162,7 +162,7 @@ fn take_column<'v>(rest: &mut &'v [u8], is_last: bool) -> &'v [u8] {
     own
 }
 
-/// Also compares texts of several numbers, like `1.2.10` and PostgreSQL's position `0/FFFFFF`.
+/// Also compares the numbers within texts like `1.2.10`, `2026-W9` and PostgreSQL's `0/FFFFFF`.
 fn compare_numbers(texts: [&str; 2]) -> Option<Ordering> {
     let number = |text: &str| -> Option<f64> {
         let plain = || Notation::DecimalPoint.plain(text)?.parse().ok();
@@ -172,10 +172,8 @@ fn compare_numbers(texts: [&str; 2]) -> Option<Ordering> {
         return one.partial_cmp(&other);
     }
     // Decimal digits have the same order in this base.
-    let [one, other] = texts.map(|text| {
-        let parts = text.split(['/', '.', ':', '-']);
-        let numbers = parts.map(|part| u64::from_str_radix(part, 16).ok());
-        numbers.collect::<Option<Vec<u64>>>()
-    });
+    let [one, other] = texts.map(|text| text.split(|letter: char| !letter.is_ascii_hexdigit()));
+    let parts: [&str; 2] = one.zip(other).find(|(one, other)| one != other)?.into();
+    let [one, other] = parts.map(|part| u64::from_str_radix(part, 16).ok());
     Some(one?.cmp(&other?))
 }

@@ -40,6 +40,9 @@ pub(super) fn compare_times(
     if texts.contains(&"") || is_order_of_texts_right(texts) {
         return Ok(None);
     }
+    if let [Some(separator), Some(_)] = texts.map(month_and_two_digits) {
+        return Err(refusal(name, texts, Some(&format!("%b{separator}%y"))));
+    }
     match pattern(texts) {
         None if !has_date => Ok(None),
         pattern => Err(refusal(name, texts, pattern.as_deref())),
@@ -56,6 +59,13 @@ fn year_and_month(text: &str) -> Option<(u32, u32)> {
         year.zip(month.filter(|month| (1..=12).contains(month)))
     };
     parse(second, first).or_else(|| parse(first, second))
+}
+
+/// Returns the separator of a text like `Sep-26`, whose number may be a day or a year.
+fn month_and_two_digits(text: &str) -> Option<&str> {
+    let (month, number) = text.split_once([' ', '/', '-'])?;
+    let fits = month.parse::<Month>().is_ok() && number.len() == 2 && number.parse::<u8>().is_ok();
+    fits.then(|| &text[month.len()..=month.len()])
 }
 
 /// Returns true for `2026-01` and `2026-01-31`, and for `10.11.12` and `10.11.13` in any reading.
