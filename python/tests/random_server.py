@@ -28,18 +28,18 @@ HEADERS = {
     "empty headers": [b"Content-Language:", b"Content-Encoding: ", b"X-Empty: \t"],
     "long header": [b"Set-Cookie: a=" + b"b" * 30_000],
     "many headers": [b"Link: </%d>; rel=related" % number for number in range(150)],
+    "control bytes": [b"X-Note: a\x01b\x7f"],
     "folded header": [b"X-Note: one,\r\n two"],
 }
 # A store may have these, too.
 OF_ALL = [
-    *list(HEADERS)[:6],
+    *HEADERS,
     *("bytes in tag", "no tag", "old date", "no valid date"),
     *("shorter ranges", "wider ranges", "some whole answers", "capital unit", "unknown size"),
-    *("chunks", "early hints", "closes"),
+    *("chunks", "two lengths", "early hints", "closes"),
     *("breaks off", "resets", "errors", "retry after", "changes", "always breaks"),
 ]
 OF_THE_WEB = [
-    *list(HEADERS)[6:],
     *("weak tag", "new tags", "no date", "no ranges", "refuses ranges", "status 203"),
     *("no length", "compresses", "compresses ranges", "redirects", "bytes in redirect"),
 ]
@@ -63,6 +63,7 @@ class Server(ThreadingTCPServer):
         self.random, self.habits, self.files = Random(seed), habits, files
         self.lock = threading.Lock()
         self.unit = self.random.choice([700, 4_096, 20_000])
+        self.encoding = self.random.choice(["utf-8", "latin-1"])
         self.changes_at = self.random.randint(2, 8)
         self.requests = self.strikes = 0
         self.log: list[str] = []
@@ -120,7 +121,7 @@ class Answer:
         if self.path.startswith(b"/moved"):
             return False
         if server.has("bytes in redirect"):
-            self.headers.append("Location: /moved/für".encode() + self.path)
+            self.headers.append("Location: /moved/für".encode(server.encoding) + self.path)
         elif server.has("redirects"):
             self.headers.append(b"Location: ../../moved" + self.path + b"?signed=%2F#part")
         else:
@@ -198,7 +199,7 @@ class Answer:
         elif may_lack_length and server.has("no length", 0.7):
             self.closes = True
         else:
-            self.add(f"Content-Length: {len(body)}")
+            self.add(f"Content-Length: {len(body)}" + f", {len(body)}" * server.has("two lengths"))
         if self.closes:
             self.add("Connection: close")
 

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use vivat_shared::details::StoreOutage;
 
 use super::error::RemoteError;
-use super::fitting::{AnyPart, fit_headers, fit_part};
+use super::fitting::{AnyPart, fit_chunks, fit_headers, fit_part};
 use super::location::Location;
 use super::object::AcceptEncoding;
 use super::requests::Requests;
@@ -319,6 +319,7 @@ impl HttpService for GuardedClient {
             request.headers_mut().insert(ACCEPT_ENCODING, encoding);
         }
         let wanted = request.extensions_mut().remove::<AnyPart>();
+        let is_get = request.method() == reqwest::Method::GET;
         let request = self.client.execute(request);
         if !self.is_for_store.load(Ordering::Relaxed) {
             return request.await;
@@ -332,8 +333,10 @@ impl HttpService for GuardedClient {
         let mut answer = sent.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))??;
 
         fit_headers(answer.headers_mut());
-        if let Some(wanted) = wanted {
-            fit_part(&mut answer, &wanted);
+        match wanted {
+            Some(wanted) => fit_part(&mut answer, &wanted),
+            None if is_get => return fit_chunks(answer).await,
+            None => {}
         }
         Ok(answer)
     }

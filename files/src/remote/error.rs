@@ -12,6 +12,8 @@ use super::tls;
 use super::web::Closed;
 use crate::secrets::SecretError;
 
+const UNREADABLE_HEADERS: &str = "the headers of the server's answer are too many or malformed";
+
 /// Why a call failed. The messages contain our own words only.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RemoteError {
@@ -94,6 +96,11 @@ impl From<object_store::Error> for RemoteError {
             },
             _ if told_by(&error).is_some_and(lacks_certificates) => Self::no_certificates(),
             _ if let Some(explained) = tls::explain(&error) => explained,
+            _ if error.to_string().contains("Content-Length Header missing") => Self::Temporary {
+                detail: "the store sends an object without a length or chunks, which show that it \
+                         is whole"
+                    .to_owned(),
+            },
             _ if error.to_string().contains("'az account get-access-token'") => Self::Temporary {
                 detail: "`az` gave no token for AZURE_USE_AZURE_CLI: run `az login`".to_owned(),
             },
@@ -144,6 +151,7 @@ impl RemoteError {
             Some(closed) => return closed.into(),
             None if lacks_certificates(error) => return Self::no_certificates(),
             None if let Some(explained) = tls::explain(error) => return explained,
+            None if has_unreadable_headers(error) => UNREADABLE_HEADERS,
             None if error.is_connect() => "cannot connect to the server",
             None => "the connection to the server broke",
         };
@@ -189,9 +197,18 @@ fn lacks_certificates(error: &reqwest::Error) -> bool {
     error.is_builder() && told_by::<rustls::Error>(error).is_some()
 }
 
+/// Returns true if the parser of HTTP has refused the head of an answer. Only its text says so.
+pub(super) fn has_unreadable_headers(error: &(dyn Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |&error| error.source()).any(|error| {
+        let text = error.to_string();
+        text == "invalid HTTP header parsed" || text == "message head is too large"
+    })
+}
+
 /// Describes a transport error. Returns `None` for any other error.
 fn transport(error: &(dyn Error + 'static)) -> Option<&'static str> {
     told_by::<HttpError>(error).map(|http| match http.kind() {
+        _ if has_unreadable_headers(error) => UNREADABLE_HEADERS,
         HttpErrorKind::Connect => "cannot connect to the server",
         HttpErrorKind::Timeout => "the server did not answer in time",
         HttpErrorKind::Request

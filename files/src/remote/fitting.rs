@@ -4,17 +4,25 @@
 //! - A `Last-Modified` in an old form gets the usual one.
 //! - An answer with another part of the file than was requested, or without a length, claims to be
 //!   what was requested. [`Sent`] then tells what it is.
+//! - If the sender does not look at that, an answer in chunks gets its length.
 
 use std::ops::Range;
 use std::time::UNIX_EPOCH;
 
 use chrono::DateTime;
-use object_store::client::HttpResponse;
+use futures_util::TryStreamExt;
+use object_store::client::{HttpError, HttpErrorKind, HttpResponse};
 use percent_encoding::{AsciiSet, percent_encode};
 use reqwest::StatusCode;
 use reqwest::header::{
     CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, HeaderValue, LAST_MODIFIED,
+    TRANSFER_ENCODING,
 };
+
+use super::error::RemoteError;
+
+/// Inputs are streamed. This bounds what else is read, such as manifests and lists.
+const CHUNKED_MIB_MAX: usize = 64;
 
 /// The extension of a request whose sender takes any part of the file, and looks at [`Sent`].
 #[derive(Debug, Clone)]
@@ -89,6 +97,12 @@ pub(super) fn fit_headers(headers: &mut HeaderMap) {
             *value = HeaderValue::try_from(ascii).unwrap_or(HeaderValue::from_static(""));
         }
     }
+    // The parser has checked that all lengths of a list are equal.
+    if let Some(value) = headers.get_mut(CONTENT_LENGTH)
+        && let Some((length, _)) = value.to_str().ok().and_then(|text| text.split_once(','))
+    {
+        *value = header_value(length.to_owned());
+    }
     if let Some(value) = headers.get_mut(LAST_MODIFIED)
         && let Ok(text) = value.to_str()
         && DateTime::parse_from_rfc2822(text).is_err()
@@ -112,6 +126,27 @@ pub(super) fn fit_part(answer: &mut HttpResponse, wanted: &AnyPart) {
     }
 }
 
+/// Gives an answer in chunks its length, for which it reads all of it.
+pub(super) async fn fit_chunks(answer: HttpResponse) -> Result<HttpResponse, HttpError> {
+    if answer.status() != StatusCode::OK || !answer.headers().contains_key(TRANSFER_ENCODING) {
+        return Ok(answer);
+    }
+    let (mut head, body) = answer.into_parts();
+    let (mut chunks, mut bytes) = (body.bytes_stream(), Vec::new());
+    while let Some(chunk) = chunks.try_next().await? {
+        bytes.extend_from_slice(&chunk);
+        if bytes.len() > CHUNKED_MIB_MAX << 20 {
+            let detail = format!("the store sends over {CHUNKED_MIB_MAX} MiB without their length");
+            return Err(HttpError::new(
+                HttpErrorKind::Unknown,
+                RemoteError::Refused { detail },
+            ));
+        }
+    }
+    head.headers.insert(CONTENT_LENGTH, bytes.len().into());
+    Ok(HttpResponse::from_parts(head, bytes.into()))
+}
+
 fn header_value(text: String) -> HeaderValue {
-    HeaderValue::try_from(text).expect("a date and a range are ASCII")
+    HeaderValue::try_from(text).expect("dates and numbers are ASCII")
 }

@@ -9,18 +9,19 @@ use bytes::Bytes;
 use object_store::ClientOptions;
 use object_store::client::{HttpClient, HttpConnector};
 use reqwest::header::{
-    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, DATE, ETAG, HeaderName, LAST_MODIFIED, RANGE,
+    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, DATE, ETAG, HeaderName, LAST_MODIFIED,
+    LOCATION, RANGE,
 };
 use reqwest::{RequestBuilder, Response, StatusCode};
 use vivat_shared::networks::Networks;
 
 use super::breaker::{Breaker, GuardedClient};
 use super::error::RemoteError;
-use super::fitting::byte_range;
+use super::fitting::{byte_range, in_ascii};
 use super::object::{ANSWER_TIMEOUT, ObjectStat, STALL_TIMEOUT};
 use super::spool::PieceSource;
 use super::tries::Reply;
-use super::web::{READ_TIMEOUT, client};
+use super::web::{READ_TIMEOUT, REDIRECTIONS_MAX, check_host, client};
 
 /// Version prefix for a page whose server sends no size. Ledgers and records contain it.
 pub(super) const COUNTED: &str = "counted ";
@@ -36,6 +37,7 @@ const MONTHS: [&str; 12] = [
 pub(super) struct Page {
     pub(super) url: String,
     client: reqwest::Client,
+    networks: Networks,
     breaker: Arc<Breaker>,
 }
 
@@ -76,6 +78,7 @@ impl WebClient {
         Ok(Page {
             url: url.to_owned(),
             client: client.clone(),
+            networks: open.clone(),
             breaker,
         })
     }
@@ -84,11 +87,12 @@ impl WebClient {
 impl Page {
     /// Requests the first byte.
     pub(super) async fn probe(&self) -> Result<Probe, RemoteError> {
-        let request = self.client.get(&self.url).header(RANGE, "bytes=0-0");
-        let answer = self.send(request).await?;
+        let (answer, is_mended) = self.get(Some("bytes=0-0")).await?;
         // Some servers send a range with the status 200.
         if answer.status().is_success() && is_partial(&answer) {
-            return Ok(versioned_stat(&answer).map_or(Probe::Unversioned, Probe::Versioned));
+            // The library, which reads the ranges, would not find the way.
+            let stat = versioned_stat(&answer).filter(|_| !is_mended);
+            return Ok(stat.map_or(Probe::Unversioned, Probe::Versioned));
         }
         match answer.status().as_u16() {
             400 | 406 | 416 | 501 => Ok(Probe::Refused),
@@ -98,7 +102,29 @@ impl Page {
 
     /// Requests the whole file.
     pub(super) async fn open(&self) -> Result<Body, RemoteError> {
-        Body::new(self.send(self.client.get(&self.url)).await?)
+        Body::new(self.get(None).await?.0)
+    }
+
+    /// Follows the redirects that the client does not: those whose `Location` is no UTF-8. Returns
+    /// true with the answer if there was one.
+    async fn get(&self, range: Option<&str>) -> Result<(Response, bool), RemoteError> {
+        let (mut url, mut mended) = (self.url.clone(), 0);
+        loop {
+            let mut request = self.client.get(&url);
+            if let Some(range) = range {
+                request = request.header(RANGE, range);
+            }
+            let answer = self.send(request).await?;
+            let location = answer.headers().get(LOCATION);
+            let next = location
+                .filter(|_| answer.status().is_redirection() && mended < REDIRECTIONS_MAX)
+                .and_then(|location| answer.url().join(&in_ascii(location.as_bytes())).ok());
+            let Some(next) = next else {
+                return Ok((answer, mended > 0));
+            };
+            check_host(&next, &self.networks).map_err(|closed| RemoteError::from(&closed))?;
+            (url, mended) = (next.into(), mended + 1);
+        }
     }
 
     async fn send(&self, request: RequestBuilder) -> Result<Response, RemoteError> {

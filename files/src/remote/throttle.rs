@@ -2,8 +2,8 @@
 //! lowers that number when the store asks for it. It also sees the region that S3 names.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,9 +18,9 @@ use tokio::sync::Semaphore;
 use super::breaker::{Breaker, GuardedClient};
 use super::copy::{is_answered_early, with_true_status};
 use super::credentials::ExplainingClient;
-use super::error::RemoteError;
+use super::error::{RemoteError, has_unreadable_headers};
 use super::settings::{CheckedSettings, is_true};
-use super::web::{CONNECT_TIMEOUT, READ_TIMEOUT};
+use super::web::{READ_TIMEOUT, lenient_builder};
 
 /// With fewer, requests would wait here until their time is up.
 const REQUESTS_MIN: usize = 4;
@@ -70,7 +70,12 @@ impl HttpConnector for Throttled {
             for authority in &self.settings.authorities {
                 options = options.with_root_certificate(Certificate::from_der(authority)?);
             }
-            ReqwestConnector::default().connect(&options)?
+            HttpClient::new(UsualClient {
+                client: ReqwestConnector::default().connect(&options)?,
+                lenient: OnceLock::new(),
+                options,
+                settings: self.settings.clone(),
+            })
         };
         let client = HttpClient::new(Throttle {
             client,
@@ -105,17 +110,41 @@ impl HttpConnector for Throttled {
     }
 }
 
+/// The library's client, which knows all of its settings. It cannot be told to take odd headers. So
+/// after the first of them, the next tries use a client like that of a secret.
+#[derive(Debug)]
+struct UsualClient {
+    client: HttpClient,
+    lenient: OnceLock<HttpClient>,
+    options: ClientOptions,
+    settings: Arc<CheckedSettings>,
+}
+
+#[async_trait]
+impl HttpService for UsualClient {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let client = self.lenient.get().unwrap_or(&self.client);
+        let answer = client.execute(request).await;
+        if answer
+            .as_ref()
+            .is_err_and(|error| has_unreadable_headers(error))
+            && let Ok(lenient) = without_redirects(&self.options, &self.settings)
+        {
+            self.lenient.get_or_init(|| lenient);
+        }
+        answer
+    }
+}
+
 /// Returns the client of a secret. That of the library would take tokens wherever a redirect leads.
 fn without_redirects(
     options: &ClientOptions,
     settings: &CheckedSettings,
 ) -> reqwest::Result<HttpClient> {
     let is_on = |key| options.get_config_value(&key).is_some_and(is_true);
-    let mut builder = reqwest::Client::builder()
-        .user_agent(concat!("vivat/", env!("CARGO_PKG_VERSION")))
+    let mut builder = lenient_builder()
         .redirect(reqwest::redirect::Policy::none())
         .timeout(READ_TIMEOUT)
-        .connect_timeout(CONNECT_TIMEOUT)
         .http1_only()
         .https_only(!is_on(ClientConfigKey::AllowHttp))
         .danger_accept_invalid_certs(is_on(ClientConfigKey::AllowInvalidCertificates));

@@ -21,7 +21,7 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a whole request. It is long so that slow transfers can finish. The reader detects
 /// stalls separately.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
-const REDIRECTIONS_MAX: usize = 10;
+pub(super) const REDIRECTIONS_MAX: usize = 10;
 const HEADERS_MAX: usize = 1_000;
 
 /// Cloud credential endpoints that are not link-local: AWS (IPv6), Google (IPv6) and Alibaba.
@@ -112,6 +112,17 @@ pub fn posting_client(
     client_with(request_timeout, open, Policy::custom(keeping_the_body))
 }
 
+/// Begins a client that takes many, folded and malformed headers, as curl does.
+pub(super) fn lenient_builder() -> reqwest::ClientBuilder {
+    reqwest::Client::builder()
+        .user_agent(concat!("vivat/", env!("CARGO_PKG_VERSION")))
+        .connect_timeout(CONNECT_TIMEOUT)
+        .http1_max_headers(HEADERS_MAX)
+        .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_allow_spaces_after_header_name_in_responses(true)
+        .http1_ignore_invalid_headers_in_responses(true)
+}
+
 fn client_with(
     request_timeout: Duration,
     open: &Networks,
@@ -119,17 +130,10 @@ fn client_with(
 ) -> reqwest::Result<reqwest::Client> {
     install_cryptography();
     let networks = open.clone();
-    let client = reqwest::Client::builder()
-        .user_agent(concat!("vivat/", env!("CARGO_PKG_VERSION")))
+    let client = lenient_builder()
         .timeout(request_timeout)
-        .connect_timeout(CONNECT_TIMEOUT)
         .dns_resolver(Arc::new(Resolver { networks }))
-        .redirect(redirects)
-        // Other clients take such headers, too.
-        .http1_max_headers(HEADERS_MAX)
-        .http1_allow_obsolete_multiline_headers_in_responses(true)
-        .http1_allow_spaces_after_header_name_in_responses(true)
-        .http1_ignore_invalid_headers_in_responses(true);
+        .redirect(redirects);
     if open.are_all() {
         return client.build();
     }
