@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
@@ -83,3 +84,11 @@ def test_fingerprint_covers_the_modules_of_the_user(
     second = of(flow)
     module.write_text(module.read_text().replace("line[:LIMIT]", "line[LIMIT:]"))
     assert len({first, second, of(flow)}) == 3
+
+
+@pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the hashes are those of Python 3.11")
+def test_hashes_of_all_kinds_of_flows_are_those_of_release_0_6_0() -> None:
+    script = Path(__file__).with_name("pinned_flows.py")
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
+    printed = subprocess.check_output([sys.executable, str(script)], env=environment)
+    assert json.loads(printed) == json.loads(script.with_suffix(".json").read_text())
