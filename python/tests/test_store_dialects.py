@@ -56,6 +56,13 @@ def test_delta_table_needs_a_single_writer_only_without_if_none_match(store: Dis
     assert versions(store) == 3
 
 
+def test_store_that_answers_in_chunks_is_written_and_read(store: DistantStore) -> None:
+    store.sends_chunks = True
+    run(*APPEND)
+    run(*APPEND)
+    assert run("sql", "-q", "select sum(n) as total from 's3://b/lake'") == "total\n2\n"
+
+
 def test_conditional_put_is_repeated_after_a_conflict(store: DistantStore) -> None:
     struck: set[str] = set()
 

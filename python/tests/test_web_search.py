@@ -31,7 +31,7 @@ from random_server import OF_ALL, OF_THE_WEB, Server, draw_habits
 from vivat.command import binary
 
 # Together they have every habit and reader.
-GATE_SEEDS = [30, 68, 69, 84, 86, 87, 105, 131, 223, 251, 271, 370, 380]
+GATE_SEEDS = [11, 15, 26, 28, 41, 51, 54, 65, 72, 80, 90, 139, 162]
 READERS = ["csv", "split csv", "parquet", "each"]
 # Jobs mostly wait for their pauses.
 JOBS_AT_ONCE = 6

@@ -38,6 +38,8 @@ class DistantStore(ThreadingHTTPServer):
     """It serves while it is the subject of a `with`."""
 
     request_queue_size = 512
+    # Some proxies send each answer to a GET in chunks, without its length.
+    sends_chunks = False
 
     def __init__(self, delay_seconds: float = 0.03, bytes_per_second: float = 80e6) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
@@ -123,7 +125,13 @@ class Handler(BaseHTTPRequestHandler):
 
     def send(self, status: int, headers: dict[str, str], body: bytes) -> None:
         self.send_response(status)
-        for name, value in {"Content-Length": str(len(body)), **headers}.items():
+        if self.server.sends_chunks and self.command == "GET":
+            headers = {name: value for name, value in headers.items() if name != "Content-Length"}
+            headers["Transfer-Encoding"] = "chunked"
+            body = b"%x\r\n%b\r\n" % (len(body), body) * bool(body) + b"0\r\n\r\n"
+        else:
+            headers = {"Content-Length": str(len(body)), **headers}
+        for name, value in headers.items():
             self.send_header(name, value)
         self.end_headers()
         if self.command == "HEAD":
