@@ -28,39 +28,51 @@ pub const PYTHON: &str = "python3";
 /// The installer's name among the side files.
 const INSTALLER: &str = "vivat-requirements.zip";
 const MODULE_PATH: &str = "env.PYTHONPATH";
+/// The kinds of remarks that `requirements.py` makes.
+const REMARKS: [&str; 4] = [
+    "other-python",
+    "other-versions",
+    "package-sources",
+    "plain-secret",
+];
 
-const MAIN: &str = "from vivat.requirements import main\nmain()\n";
-const MODULES: [(&str, &str); 10] = [
+const MAIN: &str = "from vivat._requirements.requirements import main\nmain()\n";
+/// The files that `MAIN` imports, by their paths in the package.
+const MODULES: [(&str, &str); 11] = [
     ("__init__.py", ""),
     ("errors.py", include_str!("../python/vivat/errors.py")),
-    ("installer.py", include_str!("../python/vivat/installer.py")),
+    ("_requirements/__init__.py", ""),
     (
-        "lock_files.py",
-        include_str!("../python/vivat/lock_files.py"),
+        "_requirements/installer.py",
+        include_str!("../python/vivat/_requirements/installer.py"),
     ),
     (
-        "package_versions.py",
-        include_str!("../python/vivat/package_versions.py"),
+        "_requirements/lock_files.py",
+        include_str!("../python/vivat/_requirements/lock_files.py"),
     ),
     (
-        "project_files.py",
-        include_str!("../python/vivat/project_files.py"),
+        "_requirements/package_versions.py",
+        include_str!("../python/vivat/_requirements/package_versions.py"),
     ),
     (
-        "pyprojects.py",
-        include_str!("../python/vivat/pyprojects.py"),
+        "_requirements/project_files.py",
+        include_str!("../python/vivat/_requirements/project_files.py"),
     ),
     (
-        "requirement_files.py",
-        include_str!("../python/vivat/requirement_files.py"),
+        "_requirements/pyprojects.py",
+        include_str!("../python/vivat/_requirements/pyprojects.py"),
     ),
     (
-        "requirement_lines.py",
-        include_str!("../python/vivat/requirement_lines.py"),
+        "_requirements/requirement_files.py",
+        include_str!("../python/vivat/_requirements/requirement_files.py"),
     ),
     (
-        "requirements.py",
-        include_str!("../python/vivat/requirements.py"),
+        "_requirements/requirement_lines.py",
+        include_str!("../python/vivat/_requirements/requirement_lines.py"),
+    ),
+    (
+        "_requirements/requirements.py",
+        include_str!("../python/vivat/_requirements/requirements.py"),
     ),
 ];
 
@@ -141,7 +153,7 @@ impl Requirements {
     ///
     /// If the path of the temporary directory cannot be that of a side file.
     pub fn attach(self, app: &App, draft: &mut Draft) -> Result<(), Failure> {
-        for kind in ["other-versions", "package-sources", "plain-secret"] {
+        for kind in REMARKS {
             if let Some(text) = self.remarks.get(kind) {
                 let text = format!("warning: {text}");
                 app.note_own(Remark { kind, text });
@@ -250,7 +262,7 @@ fn ask(python: &str, directory: &Path, request: &serde_json::Value) -> Result<Pr
 
 fn write_modules(directory: &Path) -> io::Result<()> {
     let package = directory.join("vivat");
-    fs::create_dir(&package)?;
+    fs::create_dir_all(package.join("_requirements"))?;
     for (name, text) in MODULES {
         fs::write(package.join(name), text)?;
     }

@@ -31,7 +31,7 @@ import pagerank
 import peer
 
 import vivat
-from vivat.command import binary
+from vivat._client.command import binary
 
 Seconds = dict[str, float]
 Side = Callable[[], Seconds]

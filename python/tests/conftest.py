@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 import vivat
-from vivat.command import binary
+from vivat._client.command import binary
 
 ROOT = Path(__file__).resolve().parents[2]
 BOOKS = str(ROOT / "data/input/*.txt")

@@ -19,7 +19,7 @@ import pyarrow as pa
 from deltalake import DeltaTable, QueryBuilder
 from waiting import wait_until
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 FIRST_SEED = int(os.environ.get("VIVAT_FIRST_SEED", "0"))
 SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("VIVAT_SEEDS", "1")))

@@ -12,7 +12,7 @@ from typing import Any
 
 from waiting import wait_until
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 
 class Masters:

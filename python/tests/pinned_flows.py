@@ -19,11 +19,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from vivat.flow_job import job_of
+from vivat.repeating import call_fingerprint, flow_fingerprint, query_fingerprint
+
 import vivat
 from vivat import requirements, sinks
-from vivat.flow_job import job_of
 from vivat.folders import Filling, Folders
-from vivat.repeating import call_fingerprint, flow_fingerprint, query_fingerprint
 
 GENERATOR, LOCK = random.Random(1), threading.Lock()
 REQUIREMENTS = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import subprocess
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 
 def sql(*words: str, code: int = 0) -> subprocess.CompletedProcess[str]:

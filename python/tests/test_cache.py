@@ -15,8 +15,8 @@ import pytest
 from waiting import wait_until
 
 import vivat
-from vivat import running
-from vivat.code_traits import is_plain_key, is_random
+from vivat._flows import running
+from vivat._flows.code_traits import is_plain_key, is_random
 
 first = itemgetter(0)
 

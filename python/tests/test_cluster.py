@@ -12,8 +12,8 @@ import pytest
 from conftest import BOOKS, ROOT
 
 import vivat
-from vivat.command import Command, this_host
-from vivat.progress import _in_terminal, line_of
+from vivat._client.command import Command, this_host
+from vivat._client.progress import _in_terminal, line_of
 
 EXPECTED = {
     tuple(line.split("\t"))
@@ -154,10 +154,10 @@ def test_datasets_are_written_read_and_removed(cluster: vivat.Cluster, tmp_path:
 
 
 def test_machine_without_proc_is_known_by_its_boot(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("vivat.command.Path", lambda _: Path("/no/such"))
-    monkeypatch.setattr("vivat.command._MACOS_BOOT", ("echo", "7A0C"))
+    monkeypatch.setattr("vivat._client.command.Path", lambda _: Path("/no/such"))
+    monkeypatch.setattr("vivat._client.command._MACOS_BOOT", ("echo", "7A0C"))
     assert this_host() == "7A0C"
-    monkeypatch.setattr("vivat.command._MACOS_BOOT", ("/no/such",))
+    monkeypatch.setattr("vivat._client.command._MACOS_BOOT", ("/no/such",))
     assert this_host() is None
 
 
@@ -193,8 +193,8 @@ def test_progress_stays_on_one_line_of_a_terminal(
 
 def test_changes_are_told_while_a_job_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     seen: list[str] = []
-    monkeypatch.setattr("vivat.progress._drawing", lambda: seen.append)
-    monkeypatch.setattr("vivat.progress._PATIENCE_SECONDS", 0)
+    monkeypatch.setattr("vivat._client.progress._drawing", lambda: seen.append)
+    monkeypatch.setattr("vivat._client.progress._PATIENCE_SECONDS", 0)
     vivat.run("word-count", BOOKS)
     assert any("map 4/4" in line for line in seen) and seen[-1] == ""
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from vivat.packing import pack
+from vivat._packing.packing import pack
 from vivat.plan import Mapping, Plan
 
 RULES = """

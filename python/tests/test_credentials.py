@@ -13,7 +13,7 @@ import pytest
 from distant_store import Answer, DistantStore, Handler, error
 from slow_cases import slow
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 ROLE = {
     "AccessKeyId": "role",

@@ -20,7 +20,7 @@ from slow_cases import slow
 from waiting import wait_until
 
 import vivat
-from vivat.command import binary
+from vivat._client.command import binary
 
 pytestmark = pytest.mark.filterwarnings("ignore::vivat.Remark")
 CHANGE = "select 1 as id, 1 as v"

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 import vivat
-from vivat.command import binary
+from vivat._client.command import binary
 
 deltalake = pytest.importorskip("deltalake")
 pa = pytest.importorskip("pyarrow")

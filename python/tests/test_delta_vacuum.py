@@ -12,7 +12,7 @@ import pytest
 from sql_command import sql
 from waiting import wait_until
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 deltalake = pytest.importorskip("deltalake")
 pa = pytest.importorskip("pyarrow")

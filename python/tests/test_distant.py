@@ -16,7 +16,7 @@ import pytest
 from distant_store import Answer, DistantStore, error
 from pyarrow import parquet
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 MIB = 1 << 20
 FILES = 120

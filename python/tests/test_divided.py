@@ -9,7 +9,7 @@ import pytest
 from distant_store import DistantStore
 from slow_cases import slow
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 ROWS = 3_000
 URL = "s3://b/t.csv"

@@ -15,7 +15,7 @@ from typing import Any, Callable
 import pytest
 
 import vivat
-from vivat.packing import pack
+from vivat._packing.packing import pack
 from vivat.sinks import Text
 
 

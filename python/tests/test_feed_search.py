@@ -24,7 +24,7 @@ from deltalake import DeltaTable, QueryBuilder, write_deltalake
 from feeds import Change, Feed
 from lake_model import DEADLINE_SECONDS, FIRST_SEED, INTO_LAKE
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 # Together they have every ingredient. The last three have found faults.
 GATE_SEEDS = [1, 3, 5, 7, 14, 38, 81, 106, 121, 188, 327, 129, 275, 365]

@@ -13,7 +13,7 @@ from deltalake import DeltaTable, QueryBuilder, write_deltalake
 from lake_model import INTO_LAKE
 from slow_cases import slow
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 LOAD = ["--table=feed=feed", "--only-new=feed"]
 

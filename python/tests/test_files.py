@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import vivat
-from vivat.packing import pack
+from vivat._packing.packing import pack
 from vivat.sinks import Text
 
 # A task has several files if there are enough for two tasks on each core.

@@ -11,12 +11,13 @@ from pathlib import Path
 import pytest
 
 import vivat
-from vivat.fingerprint import fingerprint
+from vivat._packing.fingerprint import fingerprint
 from vivat.flow import Flow
 
 SCRIPT = """
 import dataclasses, enum, vivat
-from vivat.fingerprint import fingerprint
+from vivat._flows.repeating import flow_fingerprint
+from vivat._packing.fingerprint import fingerprint
 
 COMMON = {"the", "a", "of", "and"}
 
@@ -35,6 +36,7 @@ def word(line):
     return Kind.LONG, Word(line).note(), line in COMMON, line in {"x", "yy", "zzz"}
 
 print(fingerprint(vivat.files("a").map(word).key_by(len).group()._plan, ["a"], {}, None))
+print(flow_fingerprint(vivat.items([{"word": Word("a")}]), {}))
 """
 
 

@@ -8,9 +8,10 @@ from typing import Any
 import pytest
 
 import vivat
-from vivat import arrow, requirements
-from vivat.command import warn_of_remarks
-from vivat.scratch import Scratch
+from vivat._client.command import warn_of_remarks
+from vivat._client.scratch import Scratch
+from vivat._records import arrow
+from vivat._requirements import requirements
 
 
 def test_mapping_of_requirements_is_refused_with_its_list() -> None:

@@ -10,7 +10,7 @@ import pytest
 from pyarrow import parquet
 
 import vivat
-from vivat.item_files import with_versions
+from vivat._flows.item_files import with_versions
 
 
 @pytest.fixture(autouse=True)

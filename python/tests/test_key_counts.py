@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 import vivat
-from vivat import key_counts
+from vivat._task import key_counts
 from vivat.shuffles import Counting
 from vivat.sinks import Everything
 

@@ -19,7 +19,7 @@ from deltalake import DeltaTable, write_deltalake
 from distant_store import Answer, DistantStore, error
 
 import vivat
-from vivat.command import binary
+from vivat._client.command import binary
 
 Ended = subprocess.CompletedProcess[str]
 PAGE = (ROOT / "docs/delta.md").read_text()

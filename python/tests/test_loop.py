@@ -21,9 +21,9 @@ from pyarrow import parquet
 from slow_cases import slow
 
 import vivat
-from vivat.arrow import table_of
+from vivat._client.queries import names_table
+from vivat._records.arrow import table_of
 from vivat.batches import Batches, Batching
-from vivat.queries import names_table
 
 
 @pytest.fixture(autouse=True)

@@ -12,8 +12,8 @@ from typing import Any, Callable
 import pytest
 
 import vivat
-from vivat.fingerprint import fingerprint
-from vivat.packing import pack
+from vivat._packing.fingerprint import fingerprint
+from vivat._packing.packing import pack
 
 Importer = Callable[[str], Any]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import vivat
-from vivat.outputs import write_file
+from vivat._client.outputs import write_file
 
 
 def test_own_files_stay_in_a_result_and_are_no_part_of_it(tmp_path: Path) -> None:

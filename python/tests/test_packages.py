@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import cProfile
 import hashlib
 import os
 import re
@@ -13,11 +14,13 @@ from pathlib import Path
 
 import pytest
 from conftest import ROOT
+from packaging.markers import Marker
 from packaging.requirements import Requirement
 
 import vivat
-from vivat import job_packages, requirements
-from vivat.command import binary
+from vivat._client.command import binary
+from vivat._flows import job_packages
+from vivat._requirements import requirement_lines, requirements
 
 # A build backend that needs no index.
 BACKEND = """\
@@ -195,6 +198,85 @@ def test_lines_that_pip_takes_stay_as_they_are() -> None:
     assert requirements.read(lines).lines == lines
 
 
+def held(named: requirements.Requirements) -> list[str]:
+    """Returns the lines whose markers hold here, without those."""
+    packages = requirements.read(named)
+    parts = (line.partition(";") for line in packages.lines + packages.locked)
+    return sorted(line.strip() for line, _, marker in parts if not marker or holds(marker))
+
+
+def holds(marker: str) -> bool:
+    return Marker(marker).evaluate()
+
+
+def test_comment_ends_a_continued_line_unless_a_hash_follows() -> None:
+    write({"all.txt": "a \\\n# old\nb==1 \\\n  # why\n  --hash=sha256:00\n"})
+    assert list(map(str.split, held("all.txt"))) == [["a"], ["b==1", "--hash=sha256:00"]]
+
+
+def test_path_is_looked_for_beside_its_file_and_then_in_the_working_directory() -> None:
+    path = wheel("lantern", "2")
+    write({"more/all.txt": f"./{path}\n"})
+    assert list(requirements.read("more/all.txt").files.values()) == [path.read_bytes()]
+    write({f"more/{path}": "beside"})
+    packages = requirements.read("more/all.txt")
+    assert list(packages.files.values()) == [b"beside"]
+    assert f"pip would take {path}" in packages.remarks["package-sources"]
+    write({"more/all.txt": "./a.whl\n"})
+    with pytest.raises(vivat.NotFound, match=r"neither more/a\.whl nor a\.whl"):
+        requirements.read("more/all.txt")
+
+
+def test_name_chooses_an_extra_and_a_group_but_a_reference_only_one() -> None:
+    groups = 'dependency-groups = { x = ["a"], y = [{ include-group = "x" }] }\n'
+    extras = 'project = { name = "app", optional-dependencies = { x = ["b"], z = ["app[x]"] } }\n'
+    write({"pyproject.toml": groups + extras})
+    assert [held(f"pyproject.toml[{name}]") for name in "xyz"] == [["a", "b"], ["a"], ["b"]]
+
+
+@pytest.mark.parametrize(
+    "marker",
+    [
+        "os_name == 'posix' or os_name == 'nt' and python_version < '3'",
+        "(os_name == 'posix' or os_name == 'nt') and python_version < '3'",
+        "'nu' not in sys_platform or python_version <= '2'",
+    ],
+)
+def test_negated_marker_holds_where_the_marker_does_not(marker: str) -> None:
+    assert holds(requirement_lines.negated(marker) or "") != holds(marker)
+
+
+@pytest.mark.parametrize(
+    ("name", "setting", "is_allowed"),
+    [
+        ("pyproject.toml", 'project.requires-python = "~=3.9, !=3.8.*"', True),
+        ("pyproject.toml", 'project.requires-python = "<3"', False),
+        ("pyproject.toml", 'tool.poetry.dependencies.python = "~2.7 || ^3.9"', True),
+        ("pyproject.toml", 'tool.poetry.dependencies.python = "^2.7"', False),
+        ("poetry.lock", 'metadata = { content-hash = "0", python-versions = "^4" }', False),
+    ],
+)
+def test_other_python_gets_a_remark(name: str, setting: str, is_allowed: bool) -> None:
+    write({name: setting})
+    assert ("other-python" not in requirements.read(name).remarks) == is_allowed
+
+
+def test_work_for_a_lock_grows_with_its_packages_and_not_with_their_square() -> None:
+    def calls(count: int) -> int:
+        names = ["app", *(f"p{number}" for number in range(count))]
+        packages = [
+            f'[[package]]\nname = "{name}"\ndependencies = [{{ name = "{below}" }}]\n'
+            + ('source.virtual = "."\n' if name == "app" else 'source.registry = "https://a"\n')
+            for name, below in zip(names, [*names[1:], "p0"])
+        ]
+        write({"uv.lock": "version = 1\n" + "".join(packages)})
+        with cProfile.Profile() as profile:
+            assert len(requirements.read("uv.lock").locked) == count
+        return sum(entry.callcount for entry in profile.getstats())
+
+    assert calls(400) < 5 * calls(100)
+
+
 def test_data_beside_a_project_stays_here_and_a_change_of_its_code_travels() -> None:
     write_project()
     write({"shop/scripts/run.py": "", "shop/.gitignore": "local.py\n*.pem\n"})
@@ -250,11 +332,15 @@ def test_line_that_only_pip_refuses_is_named(line: str) -> None:
 
 
 def test_command_line_has_every_module_that_reads_requirements() -> None:
-    copied = set(re.findall(r"vivat/(\w+)\.py\"", (ROOT / "cli/requirements.rs").read_text()))
+    copied = re.findall(r"python/vivat/([\w/]+\.py)\"", (ROOT / "cli/requirements.rs").read_text())
+    modules = (ROOT / "python/vivat/_requirements").glob("[a-z]*.py")
+    assert {f"_requirements/{path.name}" for path in modules} | {"errors.py"} == set(copied)
     for module in copied:
-        text = (ROOT / f"python/vivat/{module}.py").read_text()
-        for inner, names in re.findall(r"from vivat\.?(\w*) import (.*)", text):
-            assert set((inner or names).split(", ")) <= copied, module
+        text = (ROOT / "python/vivat" / module).read_text()
+        assert set(re.findall(r"from (vivat\.?\w*)", text)) <= {
+            "vivat._requirements",
+            "vivat.errors",
+        }
 
 
 def test_changed_file_of_a_lock_fails_the_job_by_its_line() -> None:

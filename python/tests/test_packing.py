@@ -17,7 +17,7 @@ import pytest
 from conftest import BOOKS
 
 import vivat
-from vivat.packing import pack
+from vivat._packing.packing import pack
 
 
 def first(function: Any) -> Any:

@@ -13,9 +13,11 @@ from pyarrow import parquet
 from waiting import wait_until
 
 import vivat
-from vivat import codec, idle_slots, pieces
+from vivat import pieces
+from vivat._flows import idle_slots
+from vivat._records import codec
+from vivat._task.serving import NextFile
 from vivat.plan import Plan
-from vivat.serving import NextFile
 
 TABLE = pyarrow.table({"id": pyarrow.array(range(100), pyarrow.int16()), "text": ["a", None] * 50})
 

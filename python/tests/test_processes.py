@@ -16,8 +16,9 @@ from slow_cases import slow
 from waiting import wait_until
 
 import vivat
-from vivat import listing, packing
-from vivat.command import Command, binary
+from vivat._client import listing
+from vivat._client.command import Command, binary
+from vivat._packing import packing
 
 # The fork outlives the script, and keeps its pipes to the command line open.
 SCRIPT = """

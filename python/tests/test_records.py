@@ -18,7 +18,8 @@ import pytest
 from conftest import BOOKS
 
 import vivat
-from vivat import codec, plain
+from vivat import plain
+from vivat._records import codec
 
 Point = namedtuple("Point", "x y")
 

@@ -21,7 +21,7 @@ from distant_store import Answer, DistantStore, Handler
 from slow_cases import slow
 from waiting import wait_until
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 EMAILS = b"email\na@example.org\nb@example.org\n"
 LOGIN_PAGE = b"\n<!-- v2 -->\n<!DOCTYPE html>\n<html><body>Please log in</body></html>\n"

@@ -12,7 +12,8 @@ import pytest
 from pyarrow import parquet
 
 import vivat
-from vivat import arrow, groups, sinks
+from vivat import groups, sinks
+from vivat._records import arrow
 from vivat.batches import Batching
 from vivat.plan import applied
 

@@ -17,8 +17,9 @@ from pyarrow import parquet
 from slow_cases import slow
 
 import vivat
-from vivat import arrow, sinks
-from vivat.texts import text_line
+from vivat import sinks
+from vivat._records import arrow
+from vivat._records.texts import text_line
 
 KEYS = some.sampled_from("ab")
 OF_JSON = [

@@ -27,13 +27,14 @@ from pyarrow import parquet
 from random_tables import EDGES, random_table
 
 import vivat
-from vivat import arrow, carried, combining, counters, groups, joining, key_types, randomness, sinks
+from vivat import combining, counters, groups, joining, randomness, sinks
+from vivat._flows.repeating import flow_fingerprint
+from vivat._records import arrow, carried, key_types
+from vivat._task.task import Task
+from vivat._task.tracebacks import Reading
 from vivat.flow import Flow
 from vivat.plan import Plan
-from vivat.repeating import flow_fingerprint
 from vivat.shuffles import chunks_of
-from vivat.task import Task
-from vivat.tracebacks import Reading
 
 FIRST_SEED = int(os.environ.get("VIVAT_FIRST_SEED", "0"))
 LATER_SEEDS = range(FIRST_SEED + 1, FIRST_SEED + int(os.environ.get("VIVAT_SEEDS", "1")))

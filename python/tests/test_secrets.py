@@ -17,9 +17,9 @@ from conftest import started
 from distant_store import DistantStore
 
 import vivat
-from vivat.command import binary
-from vivat.packing import pack
-from vivat.secret_values import own_values
+from vivat._client.command import binary
+from vivat._client.secret_values import own_values
+from vivat._packing.packing import pack
 
 
 @pytest.fixture(autouse=True)

@@ -17,7 +17,7 @@ import pytest
 from conftest import started
 
 import vivat
-from vivat.command import binary
+from vivat._client.command import binary
 
 NOBODY = 65534
 INSTALL = ["service", "install", "--cluster=127.0.0.1:1"]

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from slow_cases import slow
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 NAME = "a;echo ran;.txt"
 # Each line lacks only its script.

@@ -17,7 +17,7 @@ from waiting import wait_until
 
 import vivat
 from vivat import combining
-from vivat.secret_names import merged
+from vivat._client.secret_names import merged
 
 
 @pytest.fixture(autouse=True)

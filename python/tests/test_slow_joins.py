@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import vivat
-from vivat.command import binary
+from vivat._client.command import binary
 
 pytestmark = pytest.mark.slow
 DEADLINE_S = 180

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import vivat
-from vivat.command import binary
+from vivat._client.command import binary
 
 pandas = pytest.importorskip("pandas")
 polars = pytest.importorskip("polars")

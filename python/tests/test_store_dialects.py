@@ -10,7 +10,7 @@ import pytest
 from distant_store import Answer, DistantStore, error
 
 import vivat
-from vivat.command import binary
+from vivat._client.command import binary
 
 EACH = ["each", "in", "--output=s3://b/out", "--overwrite", "--", "cp", "{}", "{out}"]
 APPEND = ["sql", "select 1 n", "--output=s3://b/lake", "--parts-format=delta", "--append"]

@@ -17,7 +17,7 @@ import pytest
 from distant_store import DistantStore, Handler, error
 from slow_cases import slow
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 KEYS = "AWS_ACCESS_KEY_ID=own AWS_SECRET_ACCESS_KEY=hunter2"
 AZURE = "AZURE_STORAGE_ACCOUNT_NAME=a"

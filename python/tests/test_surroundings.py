@@ -19,7 +19,7 @@ import pytest
 from conftest import ROOT
 
 import vivat
-from vivat.command import binary
+from vivat._client.command import binary
 
 POOLS = """
 import functools, multiprocessing, vivat

@@ -12,7 +12,7 @@ from distant_store import DistantStore
 from slow_cases import slow
 
 import vivat
-from vivat.command import binary
+from vivat._client.command import binary
 
 XOR = "0,0,0\n0,1,1\n1,0,1\n1,1,0\n"
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from vivat._task.tracebacks import Reading, tell
 from vivat.errors import TRACEBACK_MARK
-from vivat.tracebacks import Reading, tell
 
 
 def test_line_of_the_user_stays_between_library_frames(capsys: pytest.CaptureFixture[str]) -> None:

@@ -18,7 +18,7 @@ from conftest import ROOT
 
 import vivat
 from vivat import combining, groups, joining
-from vivat.keys import canonical
+from vivat._records.keys import canonical
 
 KEYS = [0, 1, 1.0, "1", None, (1, "a"), "a\tb", float("nan")]
 

@@ -28,7 +28,7 @@ import pytest
 from lake_model import DEADLINE_SECONDS, FIRST_SEED
 from random_server import OF_ALL, OF_THE_WEB, Server, draw_habits
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 # Together they have every habit and reader.
 GATE_SEEDS = [11, 15, 26, 28, 41, 51, 54, 65, 72, 80, 90, 139, 162]

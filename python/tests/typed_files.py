@@ -9,7 +9,7 @@ from typing import Any
 import pyarrow as pa
 from pyarrow import parquet
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 FORMATS = ["parquet", "file", "stream"]
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from vivat.command import binary
+from vivat._client.command import binary
 
 duckdb = pytest.importorskip("duckdb")
 

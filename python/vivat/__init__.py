@@ -17,6 +17,7 @@ Names are imported lazily, because tasks on workers also import this package and
 from __future__ import annotations
 
 import importlib
+import sys
 
 # `typing` takes longer to import than everything else here.
 TYPE_CHECKING = False
@@ -131,8 +132,37 @@ __all__ = [
 ]
 
 
+class _OldPaths:
+    """Imports a module by its path in release 0.6.0. Both paths give the same object."""
+
+    def find_spec(self, name: str, path: Any = None, target: Any = None) -> Any:
+        if not name.startswith("vivat.") or not _moved_to(name.removeprefix("vivat.")):
+            return None
+        from importlib.machinery import ModuleSpec
+
+        return ModuleSpec(name, self)  # type: ignore[arg-type]
+
+    def create_module(self, spec: Any) -> None:
+        return None
+
+    def exec_module(self, module: Any) -> None:
+        sys.modules[module.__name__] = __getattr__(module.__name__.removeprefix("vivat."))
+
+
+# Python asks the last finder only for names that have no file.
+sys.meta_path.append(_OldPaths())
+
+
+def _moved_to(name: str) -> str | None:
+    from vivat.compat import moved_to
+
+    return moved_to(name)
+
+
 def __getattr__(name: str) -> Any:
     if name not in _HOMES:
+        if path := _moved_to(name):
+            return importlib.import_module(path)
         raise AttributeError(f"module 'vivat' has no attribute {name!r}")
     found = getattr(importlib.import_module(f"vivat.{_HOMES[name]}"), name)
     globals()[name] = found

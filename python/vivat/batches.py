@@ -8,10 +8,11 @@ from itertools import chain, groupby, islice
 from types import CodeType, GeneratorType
 from typing import TYPE_CHECKING, Any, Callable
 
-from vivat import carried, randomness
-from vivat.heartbeat import counted
-from vivat.object_columns import check_summaries
-from vivat.texts import plain_rows
+from vivat import randomness
+from vivat._records import carried
+from vivat._records.object_columns import check_summaries
+from vivat._records.texts import plain_rows
+from vivat._task.heartbeat import counted
 
 if TYPE_CHECKING:
     from pyarrow import RecordBatch
@@ -44,7 +45,7 @@ class Batches:
 
 
 def _rows_of(batch: RecordBatch) -> Iterator[dict[str, Any]]:
-    from vivat import columns
+    from vivat._records import columns
 
     columns.note(batch.schema)
     return counted(batch.to_pylist())
@@ -105,7 +106,7 @@ class Batching:
         if format == "list":
             yield from lists(records, self.size or SIZE)
             return
-        from vivat import arrow, columns
+        from vivat._records import arrow, columns
 
         if isinstance(records, Batches):
             batches = arrow.resized(records.batches, self.size)
@@ -130,7 +131,7 @@ def _batches_of(
     parts: Iterable[Any], changed: dict[str, Any], narrowed: set[str]
 ) -> Iterator[RecordBatch]:
     """Yields a function's results. Columns get back the types that were changed only for it."""
-    from vivat import arrow, columns
+    from vivat._records import arrow, columns
 
     for part in parts:
         table = part if _is_table(part) else list(plain_rows(part, None))
@@ -239,7 +240,7 @@ def _records_of(parts: Iterable[Any], scope: carried.Scope) -> Iterator[Iterable
     for part in parts:
         carried.note(scope.schemas)
         if _is_table(part):
-            from vivat.arrow import batches_of
+            from vivat._records.arrow import batches_of
 
             yield Batches(batches_of(part))
         else:

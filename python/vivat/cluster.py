@@ -5,44 +5,41 @@ from __future__ import annotations
 import json
 import os
 import re
-import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Callable, Union
 
-from vivat import early_checks, listing
-from vivat.combining import with_options
-from vivat.command import (
+from vivat._client import listing
+from vivat._client.command import (
     Changes,
     Command,
-    cleaning_up,
     warn_of_remarks,
     words_of,
     words_of_parameters,
 )
-from vivat.each_file import Files, run_each
-from vivat.errors import Conflict, NotFound, UsageError, VivatError, usage
-from vivat.flow import Flow
-from vivat.job import NO_INPUT, Job, copy_objects, has_failed_inputs
-from vivat.pieces import READING
-from vivat.plan import Plan
-from vivat.progress import Progress
-from vivat.queries import names_table
-from vivat.result import Result, format_in, writes_table, written_to
-from vivat.result_inputs import (
+from vivat._client.progress import Progress
+from vivat._client.queries import names_table
+from vivat._client.result_inputs import (
     listed_inputs,
     place_of,
-    queried,
     refuse_copies,
     refuse_lines,
     with_access,
 )
-from vivat.saved import Saved, suffix_of
-from vivat.scratch import Places
-from vivat.secret_names import merged, only_secrets, to_open
-from vivat.written import KINDS, Parquet, Table, input_of
+from vivat._client.saved import Saved, suffix_of
+from vivat._client.scratch import Places
+from vivat._client.secret_names import merged, to_open
+from vivat._client.written import KINDS, Parquet, Table
+from vivat._flows.each_file import Files, run_each
+from vivat._flows.querying import run_query, secrets_of
+from vivat.errors import Conflict, NotFound, UsageError, VivatError, usage
+from vivat.flow import Flow
+from vivat.job import Job, copy_objects, has_failed_inputs
+from vivat.pieces import READING
+from vivat.plan import Plan
+from vivat.result import Result, format_in, writes_table, written_to
 
 Name = Union[str, "os.PathLike[str]"]
 # One file, pattern or result, or several.
@@ -76,7 +73,7 @@ class Cluster:
         # Each job reads the files again, perhaps after the script has changed its directory.
         self._requirements_base = Path.cwd() if requirements else Path()
         if requirements:
-            from vivat.requirements import read
+            from vivat._requirements.requirements import read
 
             read(requirements)
 
@@ -200,7 +197,7 @@ class Cluster:
             raise usage("the statement is not a query", "execute(statement) runs it")
         keep = TemporaryDirectory(prefix="vivat-result-")
         result = Path(keep.name, "result.parquet")
-        job = self._query(query, tables, {**options, "output": str(result)}, True)
+        job = run_query(self, query, tables, {**options, "output": str(result)}, True)
         if not result.exists():
             raise UsageError("the statement is not a query", code="usage", exit=2)
         return Parquet(written_to(result), True, job, keep)
@@ -229,8 +226,8 @@ class Cluster:
             if is_only_new and not isinstance(table, (str, os.PathLike)):
                 raise usage(f"only_new takes files, and {name} is none", "name a folder or pattern")
         options = {"output": place, "parts_format": suffix[1:], **options}
-        options = merged(_secrets_of(tables or {}), options)
-        job = self._query(query, tables or {}, options, progress)
+        options = merged(secrets_of(tables or {}), options)
+        job = run_query(self, query, tables or {}, options, progress)
         if not isinstance(job, dict):
             raise usage("the statement is not a query")
         if format == "delta" or options.get("partition_by"):
@@ -252,49 +249,10 @@ class Cluster:
         Returns the job as `vivat job show` has it; its `remarks` say what has changed. `tables` and
         `options` are those of `write_sql`, like `yes=True`.
         """
-        job = self._query(statement, tables or {}, options, progress)
+        job = run_query(self, statement, tables or {}, options, progress)
         if not isinstance(job, dict):
             raise usage("the statement runs no job")
         return job
-
-    def _query(
-        self, query: str, tables: Mapping[str, Any], options: Mapping[str, Any], progress: bool
-    ) -> Any:
-        """Runs `vivat sql` with these tables and flags, and returns its answer."""
-        output, named = options.get("output"), only_secrets(options)
-        options = merged(_secrets_of(tables), options)
-        kept = output if "parts_format" in options else None
-        are_files = all(isinstance(table, (str, os.PathLike)) for table in tables.values())
-        if options.get("key") is None:
-            if not output:
-                # With a key, the command refuses several statements before it runs one.
-                options = {**options, "key": secrets.token_hex(16), "fingerprint": "none"}
-        elif not are_files and "fingerprint" not in options:
-            from vivat.repeating import query_fingerprint
-
-            options = {**options, "fingerprint": query_fingerprint(query, tables, options)}
-            if self._earlier(options):
-                # The command reads no table, so their flows need not run again.
-                tables = dict.fromkeys(tables, NO_INPUT)
-
-        if kept and any(isinstance(table, Flow) for table in tables.values()):
-            early_checks.check_table(self, options)
-
-        def run(places: Mapping[str, str]) -> Any:
-            words = [f"--table={name}={place}" for name, place in places.items()]
-            words += words_of(options)
-            with Progress(progress) as changes:
-                return self._command.json("sql", *words, "--", query, changes=changes)
-
-        with cleaning_up(), ExitStack() as stack:
-            folder, places = stack.enter_context(TemporaryDirectory(prefix="vivat-tables-")), {}
-            for number, (name, table) in enumerate(tables.items()):
-                if isinstance(table, Flow):
-                    flow = with_options(table, named)
-                    table = self._saved(flow, f"{folder}/{number}", stack, kept)
-                    early_checks.guard_table(self, options, table)
-                places[name] = input_of(table, Path(folder, f"{number}.parquet"))
-            return queried(places, folder, run, options.get("parts_format") == "delta")
 
     def _saved(
         self,
@@ -350,7 +308,7 @@ class Cluster:
             inputs = place_of(inputs)
         if not isinstance(inputs, Result) and not hasattr(inputs, "columns"):
             return self._flow(inputs, options, python, plan)
-        from vivat import arrow
+        from vivat._records import arrow
 
         table = arrow.table_of(inputs.arrow() if isinstance(inputs, Result) else inputs)
         return Flow(self, (), {**options, "python": python}, plan, table)
@@ -507,11 +465,6 @@ class Cluster:
             return None
         gone = ("lost", "stopped")
         return [worker for worker in workers if worker["state"] not in gone]
-
-
-def _secrets_of(tables: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the option with the secrets that open the results among a query's tables."""
-    return only_secrets(*(table._access for table in tables.values() if isinstance(table, Result)))
 
 
 def _format(program: Path) -> str | None:

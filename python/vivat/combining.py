@@ -16,18 +16,19 @@ from inspect import isgeneratorfunction
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Callable
 
-from vivat import joining, keywords, origins, shuffles, sinks
+from vivat import joining, origins, shuffles, sinks
+from vivat._client.command import holding_failed_inputs, warn_of_failed_inputs
+from vivat._client.result_inputs import is_empty
+from vivat._client.scratch import Places, Scratch
+from vivat._client.secret_names import merged, secrets_in
+from vivat._flows import keywords
+from vivat._flows.code_traits import is_plain_key, only_selects
+from vivat._flows.keywords import OF_INPUT, OF_OUTPUT, may_share_job, without
+from vivat._flows.staging import Branch, Report, Staged, carrying, estimated_bytes, plan_of, reading
 from vivat.batches import Batching
-from vivat.code_traits import is_plain_key, only_selects
-from vivat.command import holding_failed_inputs, warn_of_failed_inputs
 from vivat.errors import FunctionFailed, JobFailed, usage
 from vivat.folders import Filling
-from vivat.keywords import OF_INPUT, OF_OUTPUT, may_share_job, without
 from vivat.plan import Operation, Plan, untagged
-from vivat.result_inputs import is_empty
-from vivat.scratch import Places, Scratch
-from vivat.secret_names import merged, secrets_in
-from vivat.staging import Branch, Report, Staged, carrying, estimated_bytes, plan_of, reading
 
 if TYPE_CHECKING:
     from vivat.flow import Flow
@@ -403,7 +404,7 @@ def _may_key_in_each_task(right: Flow[Any], key_of: Callable[[Any], Any], flow: 
 def _lines_if_small(right: Flow[Any]) -> list[bytes] | None:
     if right._branches and (staged := right._branches[0].staged):
         return staged.lines(right._cluster, LOOKUP_BYTES_MAX, _LOOKUP_LINES_MAX)
-    from vivat.local_values import lines_if_small
+    from vivat._flows.local_values import lines_if_small
 
     return lines_if_small(right._local, LOOKUP_BYTES_MAX, _LOOKUP_LINES_MAX)
 

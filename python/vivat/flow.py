@@ -11,15 +11,16 @@ from functools import partial
 from operator import index, itemgetter
 from typing import TYPE_CHECKING, Any, Callable, Generic, TypeVar, overload
 
-from vivat import batches, flow_job, groups, mapreduce, running, saving, shuffles, sinks
+from vivat import batches, groups, mapreduce, shuffles, sinks
 from vivat import plan as planned
+from vivat._client.command import unknown_keyword
+from vivat._flows import flow_job, running, saving
+from vivat._flows.staging import Branch
+from vivat._flows.taking import taken
+from vivat._flows.uses import Use
 from vivat.combining import Join, combined
-from vivat.command import unknown_keyword
 from vivat.errors import UsageError, usage
 from vivat.plan import Operation, Plan, Step
-from vivat.staging import Branch
-from vivat.taking import taken
-from vivat.uses import Use
 
 if TYPE_CHECKING:
     from vivat.cluster import Cluster
@@ -248,7 +249,7 @@ class Flow(Generic[T]):
         return running.submit(self, key, options)
 
     def _slices(self) -> dict[str, Any]:
-        from vivat.local_values import divided
+        from vivat._flows.local_values import divided
 
         return {} if self._local is None else divided(self._local, self._plan, self._options)
 
@@ -338,13 +339,21 @@ class KeyedFlow(Generic[K, T]):
         pairs = self._flow.map(lambda record: (key(record), record))
         return pairs._shuffled(shuffles.Grouping(shuffles.together))
 
-    def map_groups(self, function: Callable[[Any], Any], *, floats: bool = False) -> Flow[Any]:
+    def map_groups(
+        self, function: Callable[[Any], Any], *, floats: bool = False, nulls: str | None = None
+    ) -> Flow[Any]:
         """Calls a function with the rows of each key, in input order, as a pandas data frame.
 
         It returns a data frame, a list of records, one record such as a dict, or `None`. With
         `floats`, the frame has floats for decimals.
+
+        `nulls` chooses the type of integers and booleans in a group that has a null among them.
+        "nullable" gives `Int64` and `boolean`. So does the default, which also warns. "nan" gives
+        what `pyarrow.Table.to_pandas` does: floats with NaN, and objects with `None`.
         """
-        mapping = groups.GroupMapping(_called(function), floats)
+        if nulls is not None and not (isinstance(nulls, str) and nulls in ("nan", "nullable")):
+            raise usage(f'nulls is "nan" or "nullable", not {nulls!r}')
+        mapping = groups.GroupMapping(_called(function), floats, nulls)
         return self._flow._shuffled(groups.RowGrouping(self._key))._with(mapping)
 
     def join(self, other: KeyedFlow[K, Any], how: str = "inner") -> Flow[tuple[K, tuple[T, Any]]]:

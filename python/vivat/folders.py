@@ -12,10 +12,11 @@ from types import GeneratorType
 from typing import IO, Any
 from urllib.parse import unquote, urlsplit
 
-from vivat import reports, sinks
+from vivat import sinks
+from vivat._task import reports
+from vivat._task.heartbeat import counted
+from vivat._task.serving import FileMode, NamedFile
 from vivat.batches import Batching
-from vivat.heartbeat import counted
-from vivat.serving import FileMode, NamedFile
 
 _PIECE_BYTES = 1 << 20
 

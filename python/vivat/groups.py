@@ -12,11 +12,11 @@ from itertools import chain
 from operator import is_
 from typing import Any, Callable
 
+from vivat._records.object_columns import check_summaries
+from vivat._records.record_remarks import watched
+from vivat._task.garbage import lasting_objects
+from vivat._task.heartbeat import counted
 from vivat.batches import Batches, Parts
-from vivat.garbage import lasting_objects
-from vivat.heartbeat import counted
-from vivat.object_columns import check_summaries
-from vivat.record_remarks import watched
 from vivat.shuffles import Group, Grouping, Slice, together
 
 # A function of `key_by` gets a table's rows as dicts, so many at a time.
@@ -80,7 +80,7 @@ class RowGrouping(Grouping):
 
     def sliced(self, table: Batches) -> Iterator[tuple[Any, Slice]]:
         """Yields keys with slices of their rows."""
-        from vivat.group_slices import sliced
+        from vivat._records.group_slices import sliced
 
         return sliced(table.batches, self._keys_of)
 
@@ -92,7 +92,7 @@ class RowGrouping(Grouping):
             if wanted and all(names.count(name) == 1 for name in wanted):
                 values = [batch.column(name).to_pylist() for name in wanted]
                 return values[0] if key_of.func is column else zip(*values), batch
-        from vivat import arrow
+        from vivat._records import arrow
 
         is_nested = any(type.num_fields for type in batch.schema.types)
         keys, parts = [], []
@@ -109,9 +109,10 @@ class RowGrouping(Grouping):
 class GroupMapping:
     """Calls a function with the rows of each key as a data frame."""
 
-    def __init__(self, function: Callable[[Any], Any], has_floats: bool):
+    def __init__(self, function: Callable[[Any], Any], has_floats: bool, nulls: str | None = None):
         self.function = function
         self.has_floats = has_floats
+        self.nulls = nulls
 
     def __call__(self, groups: Iterable[Group], track: Callable[[Any], Any] = iter) -> Parts:
         """`track` sees each key when its turn comes, because groups are read ahead."""
@@ -123,18 +124,20 @@ class GroupMapping:
         for first in groups:
             # A warm process must still collect the garbage of its earlier inputs.
             with nullcontext() if "pandas" in sys.modules else lasting_objects():
-                from vivat import arrow, group_frames
+                from vivat._records import arrow, group_frames
 
             for table, sizes in group_frames.tables_of(chain([first], groups)):
                 if self.has_floats:
                     table = arrow.with_floats(table)
                 check_summaries(self.function, table, has_nullable_types=True)
-                yield from group_frames.frames_of(table, sizes)
+                yield from group_frames.frames_of(table, sizes, self.nulls)
 
 
-def mapped(function: Callable[[Any], Any], group: Group, floats: bool = False) -> Iterable[Any]:
+def mapped(
+    function: Callable[[Any], Any], group: Group, floats: bool = False, nulls: str | None = None
+) -> Iterable[Any]:
     """Returns the records that a function makes of one group."""
-    return GroupMapping(function, floats)([group])
+    return GroupMapping(function, floats, nulls)([group])
 
 
 def _parts(made: Any) -> Iterator[Any]:
@@ -143,7 +146,7 @@ def _parts(made: Any) -> Iterator[Any]:
         return
     for part in watched(made) if isinstance(made, (list, Iterator)) else [made]:
         if hasattr(part, "columns") and hasattr(part, "shape"):
-            from vivat.arrow import batches_of
+            from vivat._records.arrow import batches_of
 
             yield from batches_of(part)
         else:

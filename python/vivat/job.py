@@ -9,11 +9,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from vivat.command import Command, words_of
+from vivat._client.command import Command, words_of
+from vivat._client.progress import Progress
+from vivat._client.secret_names import to_open
 from vivat.errors import Conflict, NotFound
-from vivat.progress import Progress
 from vivat.result import Result, Source, format_in, writes_table, written_to
-from vivat.secret_names import to_open
 
 # The parameter that holds the job's fingerprint, for comparison with later submissions. Workers of
 # every release accept it, because it only sets an environment variable.

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Any, Callable
 
-from vivat import carried, codec, key_types
-from vivat.garbage import lasting_objects
-from vivat.heartbeat import counted
-from vivat.keys import canonical
+from vivat._records import carried, codec, key_types
+from vivat._records.keys import canonical
+from vivat._task.garbage import lasting_objects
+from vivat._task.heartbeat import counted
 from vivat.shuffles import Grouping, together
 
 # The right records of a key go to the disk if they have more bytes.

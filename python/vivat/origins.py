@@ -15,8 +15,8 @@ from operator import itemgetter
 from typing import Any
 
 from vivat import sinks
-from vivat.heartbeat import counted
-from vivat.serving import NamedFile
+from vivat._task.heartbeat import counted
+from vivat._task.serving import NamedFile
 
 # No line of records begins with it, because those are base64.
 MARK = b"#"

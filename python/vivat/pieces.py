@@ -13,9 +13,9 @@ from operator import itemgetter
 from typing import Any, Callable
 
 from vivat import sinks
+from vivat._task.serving import NextFile
 from vivat.batches import Batches, Batching, lists
 from vivat.plan import Plan
-from vivat.serving import NextFile
 
 # The options that say how files are read. Pieces have a format of their own.
 READING = (

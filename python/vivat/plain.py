@@ -126,6 +126,6 @@ def _is_own(module: str) -> bool:
     """Returns true for the user's modules. Constructors in other modules could do anything."""
     if module == "__main__":
         return True
-    from vivat.packing import is_own
+    from vivat._packing.packing import is_own
 
     return is_own(module)

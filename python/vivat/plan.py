@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Callable
 
+from vivat._task.heartbeat import counted
 from vivat.batches import Batches, Batching
-from vivat.heartbeat import counted
 from vivat.shuffles import Shuffle
 from vivat.sinks import File, Sink
 

@@ -24,7 +24,8 @@ from operator import attrgetter
 from types import BuiltinMethodType, FunctionType, MethodType
 from typing import Any
 
-from vivat import counters, imports
+from vivat import counters
+from vivat._task import imports
 
 try:
     # `hashlib` gives the same function, but each task would load OpenSSL for it.

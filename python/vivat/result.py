@@ -10,10 +10,11 @@ from pickle import UnpicklingError
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Callable
 
-from vivat import codec, frames, one_file
+from vivat._client import frames, one_file
+from vivat._client.outputs import files_of
+from vivat._client.tables import rows_of
+from vivat._records import codec
 from vivat.errors import UsageError
-from vivat.outputs import files_of
-from vivat.tables import rows_of
 
 if TYPE_CHECKING:
     import pandas

@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any, Callable, Protocol
 
-from vivat import codec
-from vivat.heartbeat import counted
+from vivat._records import codec
+from vivat._task.heartbeat import counted
 
 Function = Callable[..., Any]
 # A key with its records, or with slices of a table.

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, groupby, islice
 from typing import Any, Callable, Protocol
 
-from vivat import carried, codec, texts
+from vivat._records import carried, codec, texts
+from vivat._records.schemas import noted_header, noted_lines
+from vivat._task.heartbeat import counted
 from vivat.batches import Batches, Parts, lists
-from vivat.heartbeat import counted
-from vivat.schemas import noted_header, noted_lines
 
 # Records on one line of a result.
 _BATCH = 1000
@@ -68,7 +68,7 @@ class File(Everything):
         format, columns = self.suffix.split(".")[1], self._columns
         is_typed = isinstance(records, Batches)
         if format == "parquet":
-            from vivat import arrow
+            from vivat._records import arrow
 
             if isinstance(records, Batches) and not columns:
                 return arrow.parquet_file(records.batches)
@@ -85,14 +85,14 @@ class File(Everything):
 
 
 def _batches_of_records(records: Iterable[Any], columns: Sequence[str] | None) -> Iterator[Any]:
-    from vivat import arrow
+    from vivat._records import arrow
 
     return map(arrow.from_rows, lists(texts.plain_rows(records, columns), _BATCH))
 
 
 def _batches_of_parts(records: Parts) -> Iterator[Any]:
     """Yields batches with the types that their rows would get as records."""
-    from vivat import arrow
+    from vivat._records import arrow
 
     for are_lists, parts in groupby(records.parts, lambda part: isinstance(part, list)):
         if are_lists:

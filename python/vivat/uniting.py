@@ -16,13 +16,14 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Callable
 
-from vivat import sinks, texts
-from vivat.command import this_host
+from vivat import sinks
+from vivat._client.command import this_host
+from vivat._client.outputs import files_of
+from vivat._client.saved import decompressed
+from vivat._records import texts
+from vivat._records.schemas import is_unconfirmed, is_uniform, noted_header, number_of
+from vivat._task.heartbeat import counted
 from vivat.errors import FunctionFailed, JobFailed
-from vivat.heartbeat import counted
-from vivat.outputs import files_of
-from vivat.saved import decompressed
-from vivat.schemas import is_unconfirmed, is_uniform, noted_header, number_of
 
 if TYPE_CHECKING:
     from vivat.cluster import Cluster
@@ -102,7 +103,7 @@ def _needs(
     found: Sequence[bytes], cluster: Cluster, place: str, options: Mapping[str, Any]
 ) -> list[bytes]:
     """Returns what the values need in the columns of Parquet files that have several types."""
-    from vivat.arrow_types import conflicts, deserialized
+    from vivat._records.arrow_types import conflicts, deserialized
 
     names = conflicts(map(deserialized, found))
     if not names:
@@ -153,7 +154,7 @@ def _schema_of(suffix: str, file: Any) -> list[bytes]:
 def _needs_of(names: Sequence[str], file: Any) -> list[bytes]:
     from pyarrow import parquet
 
-    from vivat.arrow_types import needs_of
+    from vivat._records.arrow_types import needs_of
 
     batches = counted(parquet.ParquetFile(file).iter_batches(columns=names))
     return sorted({bytes(needs_of(batch).serialize()) for batch in batches})
@@ -183,14 +184,14 @@ class _Converting(sinks.File):
         """Returns the Arrow schema, or the header of CSV."""
         if self.suffix != ".parquet":
             return _header(self._names())
-        from vivat.arrow_types import deserialized, united
+        from vivat._records.arrow_types import deserialized, united
 
         return united(list(map(deserialized, self._found)), map(deserialized, self._needs))
 
     def add(self, records: Iterable[Any]) -> Iterator[bytes]:
         ((_, data),) = records
         if self.suffix == ".parquet":
-            from vivat.arrow import converted_file
+            from vivat._records.arrow import converted_file
 
             return converted_file(data, self.schema())
         csv.field_size_limit(sys.maxsize)

@@ -1,6 +1,6 @@
 //! Tells that a worker installs a job's packages, or why it could not.
 //!
-//! The installer is a program of the job (`python/vivat/installer.py`), so workers of all releases
+//! The installer is a program of the job (`installer.py` of the module), so workers of all releases
 //! run it. They pass on only its status and its last line, which are known here by their text.
 
 use vivat_shared::cause::FailureCause;

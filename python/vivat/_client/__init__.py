@@ -1,0 +1,1 @@
+"""Runs the command line, and reads its answers and results."""

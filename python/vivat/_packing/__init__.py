@@ -1,0 +1,1 @@
+"""Packs the functions of a job, with the user's modules and files, and hashes them."""

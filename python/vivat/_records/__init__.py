@@ -1,0 +1,1 @@
+"""Converts records to and from lines, Arrow and pandas, without changing a value."""
