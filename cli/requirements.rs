@@ -38,7 +38,7 @@ const REMARKS: [&str; 4] = [
 
 const MAIN: &str = "from vivat._requirements.requirements import main\nmain()\n";
 /// The files that `MAIN` imports, by their paths in the package.
-const MODULES: [(&str, &str); 11] = [
+const MODULES: [(&str, &str); 12] = [
     ("__init__.py", ""),
     ("errors.py", include_str!("../python/vivat/errors.py")),
     ("_requirements/__init__.py", ""),
@@ -73,6 +73,10 @@ const MODULES: [(&str, &str); 11] = [
     (
         "_requirements/requirements.py",
         include_str!("../python/vivat/_requirements/requirements.py"),
+    ),
+    (
+        "_requirements/version_ranges.py",
+        include_str!("../python/vivat/_requirements/version_ranges.py"),
     ),
 ];
 

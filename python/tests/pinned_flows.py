@@ -13,14 +13,16 @@ import os
 import random
 import threading
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from operator import add, itemgetter
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from types import SimpleNamespace
 from typing import Any
 
 from vivat.flow_job import job_of
 from vivat.repeating import call_fingerprint, flow_fingerprint, query_fingerprint
+from vivat.staging import Branch
 
 import vivat
 from vivat import requirements, sinks
@@ -72,6 +74,12 @@ def dispatched(value: object) -> object:
     return value
 
 
+def cached_flow(flow: vivat.Flow[Any]) -> vivat.Flow[Any]:
+    """Returns what `cache()` would, as far as hashes see it, without running a job."""
+    staged = SimpleNamespace(fingerprint=call_fingerprint(flow, None, {}, None))
+    return replace(flow, _inputs=(), _branches=(Branch(staged),))
+
+
 def flows() -> dict[str, vivat.Flow[Any]]:
     lines, rows, draw = vivat.files("/in/*.txt"), vivat.rows("/in/a.csv"), random.random
     keyed = rows.key_by("shop")
@@ -97,6 +105,7 @@ def flows() -> dict[str, vivat.Flow[Any]]:
         "map_groups with floats": keyed.map_groups(len, floats=True).map(str),
         "map_reduce": lines.map_reduce(Longest),
         "union": lines.union(vivat.items(["a"])).map(len),
+        "cache": cached_flow(lines).map(len),
         "join": keyed.join(lines.key_by(len), how="left"),
     }
 
@@ -106,10 +115,10 @@ def hashes_of(flow: vivat.Flow[Any]) -> list[str]:
     actions.append(sinks.Largest(1, flow._rank))
     found = [flow_fingerprint(flow, {}), query_fingerprint("from t", {"t": flow}, {})]
     found += [call_fingerprint(flow, action, {"reducers": 2}, "/out") for action in actions]
-    if not flow._plan.steps and not flow._sides:
+    if not flow._plan.steps and not flow._sides and not flow._branches:
         each = flow._with(Filling(print, 1, None))
         for reused, sink in ((flow, sinks.File(".parquet", None)), (each, Folders())):
-            reused = type(flow)(**{**vars(reused), "_options": {"reuse": True}})
+            reused = replace(reused, _options={"reuse": True})
             job = job_of(reused, sink)
             found += [job._serving(0)["version"], *job.data]
     return found

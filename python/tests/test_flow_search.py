@@ -13,6 +13,7 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Sequence
+from itertools import product
 from typing import Any
 
 import pytest
@@ -34,6 +35,7 @@ import vivat
 
 # Together they have every source, column, step and sink.
 GATE_SEEDS = [5, 6, 36, 56, 74, 88, 161, 265, 344, 641, 796, 1032, 1326]
+LONG_RUN_SEEDS = 2000
 # The methods that a step or a sink has under another name.
 COVERED = {"key_by", "save"}
 
@@ -99,9 +101,11 @@ def test_flow_gives_what_plain_python_gives(cluster: vivat.Cluster) -> None:
     count = int(os.environ.get("VIVAT_SEEDS", "0"))
     seeds = range(FIRST_SEED, FIRST_SEED + count) if count else GATE_SEEDS
     counts: Counter[str] = Counter()
+    pairs: set[tuple[str, str]] = set()
     faults = []
     for case, released in zip(map(draw, seeds), outcomes_of_release(seeds)):
         counts.update(ingredients(case))
+        pairs.update(product(case.steps, [case.source, case.sink]))
         counts["judged by the release"] += released is not None and "error" not in released
         if fault := find_fault(case, cluster, released):
             again = f"VIVAT_FIRST_SEED={case.seed} VIVAT_SEEDS=1 pytest tests/test_flow_search.py"
@@ -109,6 +113,8 @@ def test_flow_gives_what_plain_python_gives(cluster: vivat.Cluster) -> None:
     print(*(f"{number:6} {name}" for name, number in sorted(counts.items())), sep="\n")
     if faults:
         pytest.fail("\n\n".join([f"{len(faults)} seeds fail", *faults[:20]]), pytrace=False)
+    if count >= LONG_RUN_SEEDS:
+        assert set(product(STEPS, SOURCES + SINKS)) - pairs == set()
 
 
 def test_seeds_of_the_gate_have_every_ingredient_and_every_method() -> None:

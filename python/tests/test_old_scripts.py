@@ -17,10 +17,11 @@ import pyarrow
 import pytest
 
 import vivat
-from vivat import compat
 from vivat._flows.repeating import flow_fingerprint
 from vivat._records import group_frames
 
+# Release 0.6.0 has neither of these.
+NEWER_MODULES = {"vivat._flows.querying", "vivat._requirements.version_ranges"}
 SALES = pyarrow.table({"shop": ["a", "a", "a", "b"], "qty": [1, None, 2, 7]})
 NARROW = pyarrow.table(
     {"cents": pyarrow.array([990_000], "int32"), "qty": pyarrow.array([20_000], "int32")}
@@ -33,10 +34,12 @@ def in_own_folder(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 def test_each_moved_module_has_its_old_path() -> None:
-    for name in " ".join(compat._MOVED.values()).split():
-        module = importlib.import_module(f"vivat.{name}")
-        assert module.__name__ == compat.moved_to(name)
-        assert getattr(vivat, name) is module
+    moved = {module.name for module in pkgutil.walk_packages(vivat.__path__, "vivat.")}
+    moved = {path for path in moved if path.count(".") == 2} - NEWER_MODULES
+    assert len(moved) == 74
+    for path in moved:
+        name = path.rpartition(".")[2]
+        assert importlib.import_module(f"vivat.{name}") is sys.modules[path] is getattr(vivat, name)
     with pytest.raises(ModuleNotFoundError):
         importlib.import_module("vivat.typo")
 

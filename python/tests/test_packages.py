@@ -227,6 +227,22 @@ def test_path_is_looked_for_beside_its_file_and_then_in_the_working_directory() 
         requirements.read("more/all.txt")
 
 
+def test_later_links_of_a_line_are_sent_unless_workers_may_have_them() -> None:
+    wheel("lantern", "2")
+    lines = [f"--pre -f {Path('wheels').absolute()}", "-i https://a -f none"]
+    assert requirements.read(lines).options == lines
+    sent = requirements.read(["-f https://a -f 'wheels' --pre"]).options
+    assert sent == ["-f https://a", "--find-links ./local/0/ --pre"]
+
+
+@pytest.mark.parametrize(("marker", "added"), [("", ["b"]), ("; os_name == 'nt'", [])])
+def test_list_with_hashes_gets_what_a_project_surely_needs(marker: str, added: list[str]) -> None:
+    write({"hashed.txt": "a==1 --hash=sha256:00\n"})
+    write({"pyproject.toml": f'project = {{ name = "app", dependencies = ["a", "b{marker}"] }}'})
+    packages = requirements.read(["hashed.txt", "."])
+    assert packages.lines[1:] == added and bool(packages.remarks) == bool(added)
+
+
 def test_name_chooses_an_extra_and_a_group_but_a_reference_only_one() -> None:
     groups = 'dependency-groups = { x = ["a"], y = [{ include-group = "x" }] }\n'
     extras = 'project = { name = "app", optional-dependencies = { x = ["b"], z = ["app[x]"] } }\n'
@@ -253,6 +269,7 @@ def test_negated_marker_holds_where_the_marker_does_not(marker: str) -> None:
         ("pyproject.toml", 'project.requires-python = "<3"', False),
         ("pyproject.toml", 'tool.poetry.dependencies.python = "~2.7 || ^3.9"', True),
         ("pyproject.toml", 'tool.poetry.dependencies.python = "^2.7"', False),
+        ("pyproject.toml", 'tool.poetry.dependencies.python = ["^2.7", { version = "^3" }]', True),
         ("poetry.lock", 'metadata = { content-hash = "0", python-versions = "^4" }', False),
     ],
 )

@@ -106,7 +106,7 @@ def find_fault(seed: int, form: str, ingredients: frozenset[str], counts: Counte
     if form in ("pyproject.toml", "."):
         # uv chooses versions that fit all extras and platforms, and pip only those that it needs.
         found, wanted = ({re.sub("-[12]$", "", name) for name in it} for it in (found, wanted))
-    return f"{named} lacks {wanted - found} and adds {found - wanted}" * (found != wanted)
+    return "" if found == wanted else f"{named} lacks {wanted - found} and adds {found - wanted}"
 
 
 def search(seed: int, counts: Counter[str], patch: pytest.MonkeyPatch) -> str:

@@ -13,7 +13,7 @@ _MOVED = {
         "code_traits each_file early_checks flow_job idle_slots item_files job_file job_packages "
         "keywords local_values repeating running saving staging taking uses"
     ),
-    "_packing": ("code_remarks fingerprint module_source module_state packing side_files"),
+    "_packing": "code_remarks fingerprint module_source module_state packing side_files",
     "_task": (
         "ending garbage heartbeat imports key_counts loading merged_parts reports serving sources "
         "spawned task tracebacks version_remarks worker"

@@ -67,7 +67,7 @@ class Parquet(Result):
         raise no_lines()
 
     def text(self) -> str:
-        """Raises `UsageError`, too."""
+        """Raises `UsageError`, because the rows have types and no text."""
         raise no_lines()
 
     def _format(self) -> str:

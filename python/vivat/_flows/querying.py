@@ -65,7 +65,7 @@ def run_query(
             if not _TOO_NARROW.search(error.message) or not any(map(_is_of_flow, tables.values())):
                 raise
             again = _with_second_key(options)
-            if not query.has_run(again) and not query.widen(again):
+            if not query.has_started(again) and not query.widen(again):
                 raise
         return query.run(again)
 
@@ -86,7 +86,7 @@ def _with_fingerprint(
 
 
 def _with_second_key(options: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The failed job keeps its key. A repeated call finds the second job by way of that one."""
+    """Returns the options of the second job. The failed job keeps the user's key."""
     if options.get("key") is None:
         return options
     return {**options, "key": f"wide-{hashlib.sha256(str(options['key']).encode()).hexdigest()}"}
@@ -111,18 +111,20 @@ class _Query:
     text: str
     tables: dict[str, Any]
     # The option with the secrets that the call itself names.
-    secrets: Mapping[str, Any]
+    named_secrets: Mapping[str, Any]
     progress: bool
     folder: str
     stack: ExitStack
 
-    def has_run(self, options: Mapping[str, Any]) -> bool:
+    def has_started(self, options: Mapping[str, Any]) -> bool:
         """Returns true if an earlier call with this key has started the job."""
-        is_repeatable = options.get("fingerprint") != "none" and not _are_files(self.tables)
-        return is_repeatable and bool(self.cluster._earlier(options))
+        has_users_key = options.get("key") is not None and options.get("fingerprint") != "none"
+        return (
+            has_users_key and not _are_files(self.tables) and bool(self.cluster._earlier(options))
+        )
 
     def run(self, options: Mapping[str, Any]) -> Any:
-        if self.has_run(options):
+        if self.has_started(options):
             # The command reads no table, so their flows need not run again.
             places = dict.fromkeys(self.tables, NO_INPUT)
         else:
@@ -132,13 +134,13 @@ class _Query:
                 for number, (name, table) in enumerate(self.tables.items())
             }
 
-        def run(places: Mapping[str, str]) -> Any:
+        def run_command(places: Mapping[str, str]) -> Any:
             words = [f"--table={name}={place}" for name, place in places.items()]
             words += [*words_of(options), "--", self.text]
             with Progress(self.progress) as changes:
                 return self.cluster._command.json("sql", *words, changes=changes)
 
-        return queried(places, self.folder, run, options.get("parts_format") == "delta")
+        return queried(places, self.folder, run_command, options.get("parts_format") == "delta")
 
     def widen(self, options: Mapping[str, Any]) -> bool:
         """Replaces the rows of flows with copies in wide types. Returns true if one differs."""
@@ -168,7 +170,7 @@ class _Query:
             early_checks.guard_table(self.cluster, options, self.tables[name])
 
     def _saved(self, flow: Flow[Any], options: Mapping[str, Any]) -> Result:
-        flow, place = with_options(flow, self.secrets), f"{mkdtemp(dir=self.folder)}/rows"
+        flow, place = with_options(flow, self.named_secrets), f"{mkdtemp(dir=self.folder)}/rows"
         return self.cluster._saved(flow, place, self.stack, _kept_output(options))
 
 

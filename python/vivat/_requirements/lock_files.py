@@ -16,16 +16,22 @@ from vivat._requirements.installer import normalized
 from vivat._requirements.pyprojects import (
     Choice,
     Pyproject,
-    Table,
     add_sources,
-    as_list,
     by_name,
     check_extras,
-    check_python,
     direct_url,
     table_at,
 )
-from vivat._requirements.requirement_lines import Packages, all_of, existing, parse, with_marker
+from vivat._requirements.requirement_lines import (
+    Packages,
+    Table,
+    all_of,
+    as_list,
+    existing,
+    parse,
+    with_marker,
+)
+from vivat._requirements.version_ranges import allows_this_python, note_other_python
 from vivat.errors import usage
 
 # Files of PyPI are asked for by name, so that a worker's mirror can serve them.
@@ -97,7 +103,9 @@ class LockFile:
     def add(self) -> None:
         """Adds its packages. The tables tell which tool wrote it."""
         of_poetry = self.tables.get("metadata", {}).get("python-versions", "")
-        check_python(self.packages, self.file, self.tables.get("requires-python") or of_poetry)
+        pythons = self.tables.get("requires-python") or of_poetry
+        if not allows_this_python(pythons):
+            note_other_python(self.packages, self.file, pythons)
         if "lock-version" in self.tables:
             self._check_version(self.tables["lock-version"], 1)
             self._add_pylock()

@@ -1,12 +1,10 @@
-"""Finds the versions of packages and of Python that differ between a job and its client."""
+"""Finds the packages of which a job has another version than the client."""
 
 from __future__ import annotations
 
 import re
 import sys
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
-from importlib import import_module
 
 from vivat._requirements.installer import installed
 
@@ -49,20 +47,6 @@ def pinned_differences(pins: Mapping[str, list[str]]) -> list[str]:
         for name, versions in pins.items()
         if _differs(name, versions, own)
     ]
-
-
-def is_this_python(versions: str) -> bool:
-    """Returns true if this Python is among versions like `>=3.10`, or if nothing can tell."""
-    # The Python that the command line uses may have only pip's copy.
-    for module in ("packaging.specifiers", "pip._vendor.packaging.specifiers"):
-        with suppress(ImportError, ValueError):
-            return this_python() in import_module(module).SpecifierSet(versions)
-    return True
-
-
-def this_python() -> str:
-    """Returns the version of this Python."""
-    return ".".join(map(str, sys.version_info[:3]))
 
 
 def remark(differences: list[str]) -> str:

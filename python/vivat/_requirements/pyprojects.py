@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -16,25 +16,25 @@ from urllib.parse import unquote
 
 from vivat._requirements import project_files
 from vivat._requirements.installer import installed, normalized
-from vivat._requirements.package_versions import is_this_python, this_python
 from vivat._requirements.requirement_lines import (
+    LocalProject,
     Packages,
     Requirement,
+    Table,
     all_of,
+    as_list,
     brackets,
     checked,
     existing,
     with_marker,
 )
+from vivat._requirements.version_ranges import allows_this_python, note_other_python, poetry_lines
 from vivat.errors import usage
-
-Table = Mapping[str, Any]
 
 # A list of dependencies is known by its kind and its name. An extra and a group may share a name.
 _Key = tuple[str, str]
 _EXTRA, _GROUP = "extra", "group"
 _MAIN = ("", "")
-_INCLUDED = "include-groups"
 # The settings that may name files for a build.
 _BUILD_TABLES = (
     *("build-system", "project.readme", "project.license", "project.license-files"),
@@ -83,31 +83,12 @@ def by_name(table: Table) -> dict[str, Any]:
     return {normalized(name): value for name, value in table.items()}
 
 
-def as_list(value: Any) -> list[Any]:
-    """Returns the alternatives of a setting that may have one or several."""
-    return value if isinstance(value, list) else [value]
-
-
 def check_extras(file: Path, chosen: Sequence[str], known: Collection[str]) -> None:
     """Refuses an extra or a group that the file lacks."""
     for name in chosen:
         if name not in known:
             hint = f"it has {', '.join(sorted(known)) or 'none'}"
             raise usage(f"{file} has no extra or group {name!r}", hint)
-
-
-def check_python(packages: Packages, file: Path, versions: str) -> bool:
-    """Returns true if a file allows this Python. Otherwise it adds a remark."""
-    # Poetry has ranges of its own, and alternatives.
-    ranges = (",".join(map("".join, _poetry_clauses(it))) for it in re.split(r"\|+", versions))
-    if any(map(is_this_python, ranges)):
-        return True
-    text = (
-        f"{file} requires Python {versions}, and this is {this_python()}, so packages may be "
-        "missing or fail; run it with such a Python"
-    )
-    packages.add_remark("other-python", text)
-    return False
 
 
 def direct_url(url: str, revision: str | None, subdirectory: str | None) -> str:
@@ -140,10 +121,10 @@ class Pyproject:
             return has_setup or "dependency-groups" not in self.tables
         return "dependencies" in self._project.get("dynamic", ())
 
-    def check_python(self, packages: Packages) -> bool:
-        """Returns true if the project allows this Python. Otherwise it adds a remark."""
+    def pythons(self) -> Any:
+        """Returns the setting that says which versions of Python the project allows."""
         of_poetry = self._poetry.get("dependencies", {}).get("python", "")
-        return check_python(packages, self.file, self._project.get("requires-python") or of_poetry)
+        return self._project.get("requires-python") or of_poetry
 
     def names(self) -> set[str]:
         """Returns the names of the extras and groups."""
@@ -173,7 +154,7 @@ class Pyproject:
                         yield requirement, found
 
     def _key(self, kind: str, name: str) -> _Key:
-        """Returns the list that a reference means. Release 0.6.0 has also taken the other kind."""
+        """Returns the extra or group of this name, preferring the kind that was asked for."""
         other = _GROUP if kind == _EXTRA else _EXTRA
         return (kind, name) if (kind, name) in self._lists else (other, name)
 
@@ -182,11 +163,11 @@ class Pyproject:
         """The lines of the project, and those of each extra and group."""
         lists: dict[_Key, list[tuple[str, Table]]] = {}
         of_poetry = by_name(self._poetry.get("dependencies", {}))
-        main = list(_poetry_lines(of_poetry))
+        main = list(poetry_lines(of_poetry))
         lists[_MAIN] = [(line, source) for line, source in main if not source.get("optional")]
         for name, members in by_name(self._poetry.get("extras", {})).items():
             chosen = {member: of_poetry.get(normalized(member), "*") for member in members}
-            lists[_EXTRA, name] = list(_poetry_lines(chosen))
+            lists[_EXTRA, name] = list(poetry_lines(chosen))
 
         # For these, the standard's tables replace those of Poetry.
         if "dependencies" in self._project:
@@ -200,13 +181,22 @@ class Pyproject:
 
     def _groups(self) -> Iterator[tuple[str, Iterable[tuple[str, Table]]]]:
         """Yields the parts of each group. Several tables may add to one."""
-        for name, entries in by_name(self.tables.get("dependency-groups", {})).items():
+        standard = by_name(self.tables.get("dependency-groups", {}))
+        for name, entries in standard.items():
             yield name, self._lines(entries)
         for name, group in by_name(self._poetry.get("group", {})).items():
-            yield name, _poetry_lines(group.get("dependencies", {}))
-            yield name, self._lines([{"include-group": it} for it in group.get(_INCLUDED, ())])
+            # For a package of the standard's group, Poetry's table only names a source.
+            lines = self._lines(standard.get(name, []))
+            listed = {checked(line, str(self.file)).name for line, _ in lines}
+            own = group.get("dependencies", {})
+            yield (
+                name,
+                poetry_lines({key: own[key] for key in own if normalized(key) not in listed}),
+            )
+            included = [{"include-group": other} for other in group.get("include-groups", ())]
+            yield name, self._lines(included)
         if "dev-dependencies" in self._poetry:
-            yield "dev", _poetry_lines(self._poetry["dev-dependencies"])
+            yield "dev", poetry_lines(self._poetry["dev-dependencies"])
         if "dev-dependencies" in (uv := table_at(self.tables, "tool.uv")):
             yield "dev", self._lines(uv["dev-dependencies"])
 
@@ -295,44 +285,10 @@ class Pyproject:
             packages.add_remark("package-sources", text)
 
 
-def _poetry_lines(dependencies: Table) -> Iterator[tuple[str, Table]]:
-    for name, value in dependencies.items():
-        for entry in as_list(value) if name != "python" else ():
-            source = {"version": entry} if isinstance(entry, str) else entry
-            pythons = " or ".join(map(_python_marker, source.get("python", "").split("||")))
-            platform = f"sys_platform == '{source['platform']}'" if "platform" in source else ""
-            clauses = ",".join(map("".join, _poetry_clauses(source.get("version", "*"))))
-            text = f"{name}{brackets(source.get('extras', ()))}{clauses}"
-            yield with_marker(text, all_of(source.get("markers", ""), pythons, platform)), source
-
-
-def _python_marker(versions: str) -> str:
-    return " and ".join(
-        f"python_{'full_' if version.count('.') > 1 else ''}version {sign} '{version}'"
-        for sign, version in _poetry_clauses(versions)
-    )
-
-
-def _poetry_clauses(versions: str) -> Iterator[tuple[str, str]]:
-    """Translates Poetry's ranges: `^0.2.3` is `>=0.2.3,<0.3`, and `~1.2` is `>=1.2,<1.3`."""
-    # pip has no alternatives. The last is usually the newest, which Poetry would choose, too.
-    for sign, version in re.findall(r"([\^~<>=!]*)\s*(\d[^\s,]*)", versions.split("|")[-1]):
-        if sign not in ("^", "~"):
-            yield "==" if sign in ("", "=") else sign, version
-            continue
-        numbers = [int(part) for part in re.split(r"\.?[^\d.]", version)[0].split(".")]
-        last = len(numbers) - 1
-        first_nonzero = next((place for place, number in enumerate(numbers) if number), last)
-        raised = first_nonzero if sign == "^" else min(1, last)
-        yield ">=", version
-        yield "<", ".".join(map(str, [*numbers[:raised], numbers[raised] + 1]))
-
-
 def dependency_lines(
     packages: Packages, project: Pyproject, choice: Choice, outer_marker: str = ""
 ) -> list[str]:
     """Returns the lines of a project's dependencies, and adds those that are local projects."""
-    project.check_python(packages)
     lines, indexes = [], set()
     for requirement, source in project.dependencies(choice):
         marker = all_of(outer_marker, requirement.marker, source.get("marker", ""))
@@ -389,8 +345,11 @@ def add_sources(packages: Packages, folder: Path, extras: Sequence[str], marker:
     name = project.name or normalized(re.sub(r"[^\w.-]", "-", folder.resolve().name))
     inner = f"{packages.folder_for(folder)}/{name}"
     packages.projects[with_marker(f"./{inner}{brackets(extras)}", marker)] = name
-    packages.project_folders.setdefault(name, {})[marker] = folder
-    packages.has_other_python |= not project.check_python(packages)
+    packages.local_projects.setdefault(name, []).append(LocalProject(folder, extras, marker))
+    # Such a marker probably keeps the project from the versions that it does not allow.
+    if "python" not in marker and not allows_this_python(project.pythons()):
+        note_other_python(packages, project.file, project.pythons())
+        packages.has_other_python = True
     for file in project_files.sources(folder, name, project.build_tables()):
         path = f"{inner}/{file.relative_to(folder)}"
         packages.files[path] = file.read_bytes()

@@ -21,12 +21,12 @@ from vivat._requirements.pyprojects import (
     Choice,
     Pyproject,
     add_project,
-    as_list,
     dependency_lines,
     table_at,
 )
 from vivat._requirements.requirement_lines import (
     Packages,
+    as_list,
     checked,
     existing,
     missing,
@@ -34,13 +34,14 @@ from vivat._requirements.requirement_lines import (
     split_extras,
     with_marker,
 )
+from vivat._requirements.version_ranges import allows_this_python, note_other_python
 from vivat.errors import usage
 
 _COMMENT = re.compile(r"(^|\s+)#.*")
 _CONTINUATION = re.compile(r"\s*(--hash|--config-settings|-C|[;,=<>!]|~=)")
 _OPTION = re.compile(r"(--[\w-]+|-\w?)[=\s]*(.*)")
 _NEXT_OPTION = re.compile(r"\s+(?=-\S)")
-_FIND_LINKS = re.compile(r"\s+(?=-f|--find-links)")
+_LATER_LINKS = re.compile(r"""\s+(?=(?:-f|--find-links)[=\s]*("[^"]*"|'[^']*'|\S+))""")
 _QUOTED = re.compile(r"""(["'])(.*?)\1(.*)""")
 _SHORT = {"-r": "--requirement", "-c": "--constraint", "-f": "--find-links", "-e": "--editable"}
 # A path, its extras, its marker and its options.
@@ -66,11 +67,16 @@ class Reader:
 
     packages: Packages
     working_directory: Path
-    # The folder of the current file.
-    base: Path
+    # The folder of the current file, unless the lines come from the user's call.
+    folder: Path | None = None
     # The files that include the current one.
     above: tuple[Path, ...] = ()
     is_constraint: bool = False
+
+    @property
+    def base(self) -> Path:
+        """Where a path is looked for first."""
+        return self.folder or self.working_directory
 
     def add_text(self, text: str, name: str) -> None:
         """Adds the lines of a requirements file."""
@@ -81,7 +87,10 @@ class Reader:
         """Adds an option, a path or a package."""
         line = self._with_local_path(line)
         requirement = parse(line)
-        if option := _OPTION.fullmatch(line):
+        if line.startswith("-") and (later := self._later_links(line)):
+            self.add_line(line[: later.start()], origin)
+            self.add_line(line[later.end() :], origin)
+        elif option := _OPTION.fullmatch(line):
             self._add_option(line, _SHORT.get(option[1], option[1]), option[2], origin)
         elif "://" in line or "${" in line or line.startswith("file:"):
             # Only the worker can check these.
@@ -93,6 +102,13 @@ class Reader:
             self._add_local(line, origin)
         else:
             self._keep(checked(line, origin).text)
+
+    def _later_links(self, line: str) -> re.Match[str] | None:
+        """Finds a `--find-links` after another option, if workers cannot have its folder."""
+        for found in _LATER_LINKS.finditer(line):
+            if not os.path.isabs(_expanded(found[1])) and os.path.exists(self._places(found[1])[0]):
+                return found
+        return None
 
     def _with_local_path(self, line: str) -> str:
         """Turns `NAME @ file:///PATH`, as `pip freeze` writes it, into a path if that is here."""
@@ -139,9 +155,6 @@ class Reader:
             self.add_line(value, origin)
         elif option in ("--requirement", "--constraint", "--require-hashes"):
             self.packages.lines.append(line)
-        elif len(parts := _FIND_LINKS.split(line, maxsplit=1)) > 1 and "://" not in parts[1]:
-            self.packages.add_option(parts[0])
-            self.add_line(parts[1], origin)
         else:
             self.packages.add_option(line)
 
@@ -151,8 +164,10 @@ class Reader:
         if "://" in word:
             self.packages.add_option(line)
             return
-        if self._places(value)[0].exists():
+        if os.path.exists(self._places(value)[0]):
             word, rest = value, []
+        elif quoted := _QUOTED.match(value):
+            word, rest = quoted[2], [quoted[3].strip()]
         place = self.packages.send(self._existing(self._places(word), origin))
         self.packages.add_option(" ".join(["--find-links", place, *rest]))
 
@@ -193,7 +208,7 @@ class Reader:
         elif path.resolve() in self.above:
             raise usage(f"{path} includes itself", "remove the line with -r or -c that leads back")
         else:
-            inner = replace(self, base=path.parent, above=(*self.above, path.resolve()))
+            inner = replace(self, folder=path.parent, above=(*self.above, path.resolve()))
             known = len(self.packages.lines)
             inner.add_text(_text(path), str(path))
             added = self.packages.lines[known:]
@@ -210,13 +225,15 @@ class Reader:
         if path.name != "pyproject.toml" and not project.name:
             LockFile(self.packages, path, project.tables, extras).add()
             return
+        if not allows_this_python(project.pythons()):
+            note_other_python(self.packages, path, project.pythons())
         if project.is_dynamic():
             lists = table_at(project.tables, "tool.setuptools.dynamic.dependencies.file")
             if not lists:
                 hint = f"name the project's folder, {path.parent}/, so that workers build it"
                 raise usage(f"{path} does not list its dependencies", hint)
             for name in as_list(lists):
-                replace(self, base=path.parent).add_path(name, str(path))
+                replace(self, folder=path.parent).add_path(name, str(path))
         choice = Choice(extras, has_groups=True)
         self.packages.lines.extend(dependency_lines(self.packages, project, choice, marker))
 

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from vivat._requirements.installer import normalized, without_passwords
 from vivat.errors import NotFound, usage
+
+Table = Mapping[str, Any]
 
 _NAME = r"[A-Za-z0-9](?:[\w.-]*[A-Za-z0-9])?"
 _CLAUSE = r"(?:===|[=!~<>]=|[<>])\s*[\w*][\w.*+!-]*"
@@ -94,6 +97,11 @@ def negated(marker: str) -> str | None:
     return f"({''.join(parts)})" if parts else None
 
 
+def as_list(value: Any) -> list[Any]:
+    """Returns the alternatives of a setting that may have one or several."""
+    return value if isinstance(value, list) else [value]
+
+
 def brackets(extras: Sequence[str]) -> str:
     """Returns extras as they follow a name."""
     return f"[{','.join(extras)}]" if extras else ""
@@ -110,6 +118,15 @@ def missing(message: str) -> NotFound:
     """Returns the error for a path that does not exist."""
     hint = "name packages, a requirements or lock file, a pyproject.toml or a project's folder"
     return NotFound(message, code="not-found", hint=hint, exit=3)
+
+
+@dataclass
+class LocalProject:
+    """A project that is installed with these extras where the marker holds."""
+
+    folder: Path
+    extras: Sequence[str]
+    marker: str
 
 
 @dataclass
@@ -131,8 +148,8 @@ class Packages:
     lock_needs_index: bool = False
     # The lines of local projects, with the projects' names.
     projects: dict[str, str] = field(default_factory=dict)
-    # By the name of each local project, its folder for each marker under which it is installed.
-    project_folders: dict[str, dict[str, Path]] = field(default_factory=dict)
+    # The same lines in their parts, by the projects' names.
+    local_projects: dict[str, list[LocalProject]] = field(default_factory=dict)
     # Whether a local project asks for another version of Python. pip would refuse to install it.
     has_other_python: bool = False
     project_dependencies: list[str] = field(default_factory=list)

@@ -89,7 +89,7 @@ def _add_only_path(reader: Reader, text: str) -> None:
 def _reading(base: Path) -> Iterator[Reader]:
     packages = Packages()
     try:
-        yield Reader(packages, base, base)
+        yield Reader(packages, base)
         _add_extras_of_projects(packages)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise usage(f"cannot read the requirements: {error}") from None
@@ -110,11 +110,13 @@ def _add_extras_of_projects(packages: Packages) -> None:
     for _ in range(_EXTRAS_DEPTH_MAX if packages.projects else 0):
         lines = [line for line in packages.lines + packages.project_dependencies if "[" in line]
         for found in filter(None, (parse(line) for line in lines if line not in done)):
-            for marker, folder in list(packages.project_folders.get(found.name, {}).items()):
-                if found.extras:
-                    add_project(
-                        packages, folder, Choice(found.extras), all_of(marker, found.marker)
-                    )
+            known = packages.local_projects.get(found.name, [])
+            if any(not one.marker and {*found.extras} <= {*one.extras} for one in known):
+                continue
+            for project in list(known):
+                marker = all_of(project.marker, found.marker)
+                if not {*found.extras} <= {*project.extras}:
+                    add_project(packages, project.folder, Choice(found.extras), marker)
         done.update(lines)
 
 
@@ -128,8 +130,12 @@ def _add_project_dependencies(packages: Packages) -> None:
     if with_hashes:
         # Such a list should be complete. pip takes no lines without hashes in the same run.
         packages.has_dynamic_project = False
-        lacking = list(_without_projects(packages, lacking))
-        packages.hashed.update(with_hashes if lacking else ())
+        # Its tool has left out the lines whose markers were false.
+        lacking = [line for line in _without_projects(packages, lacking) if ";" not in line]
+        if lacking:
+            packages.hashed.update(with_hashes)
+            text = f"a local project needs {lacking[0]}, which is installed without a hash"
+            packages.add_remark("package-sources", text)
     packages.lines += lacking
 
 
@@ -137,11 +143,11 @@ def _without_projects(packages: Packages, lines: Iterable[str]) -> Iterator[str]
     """Keeps pip from asking an index for a local project, which may have another of that name."""
     for line in lines:
         found = parse(line) if packages.projects else None
-        if not found or found.name not in packages.project_folders:
+        if not found or found.name not in packages.local_projects:
             yield line
             continue
         # The line still holds on machines that do not get the project.
-        elsewhere = [negated(marker) for marker in packages.project_folders[found.name]]
+        elsewhere = [negated(project.marker) for project in packages.local_projects[found.name]]
         if all(elsewhere):
             named = found.name + brackets(found.extras)
             text = f"{named} @ {found.url}" if found.url else named + found.versions
@@ -198,6 +204,9 @@ def _choices(name: str) -> list[str]:
 def _batches(packages: Packages) -> Iterator[dict[str, list[str]]]:
     """Yields the runs of pip. pip refuses one in which only some lines have hashes."""
     of_lock = ["--no-deps"] if packages.lock_needs_index else ["--no-deps", "--no-index"]
+    of_projects = ["--no-deps"]
+    if packages.has_other_python:
+        of_projects.append("--ignore-requires-python")
     constrained = ["--constraint=constraints.txt"]
     lines, projects = packages.lines, list(packages.projects)
     if packages.has_dynamic_project:
@@ -206,7 +215,7 @@ def _batches(packages: Packages) -> Iterator[dict[str, list[str]]]:
         ([line for line in packages.locked if "--hash" in line], of_lock),
         ([line for line in packages.locked if "--hash" not in line], of_lock),
         ([line for line in lines if line in packages.hashed], constrained),
-        (projects, ["--no-deps", *["--ignore-requires-python"] * packages.has_other_python]),
+        (projects, of_projects),
         ([line for line in lines if line not in packages.hashed], constrained),
     ):
         if batch:
