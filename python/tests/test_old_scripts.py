@@ -74,6 +74,12 @@ def test_frames_with_nan_are_those_of_arrow() -> None:
         pandas.testing.assert_frame_equal(frame, group.to_pandas())
 
 
+def test_frame_with_nan_keeps_the_values_of_a_map() -> None:
+    maps = pyarrow.array([[("a", 1)], [("a", None)]], pyarrow.map_("string", "int64"))
+    ((_, frame),) = group_frames.frames_of(pyarrow.table({"map": maps}), [("a", 2)], "nan")
+    assert frame["map"].tolist() == [[("a", 1)], [("a", None)]]
+
+
 @pytest.mark.parametrize("values", [[2**53 + 1, None], [[2**53 + 1], [None]]])
 def test_nan_refuses_an_integer_that_a_float_cannot_hold(values: list[Any]) -> None:
     with pytest.raises(ValueError, match=f"'id' has a null, and {2**53 + 1}.*nullable"):

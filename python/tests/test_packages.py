@@ -243,6 +243,20 @@ def test_list_with_hashes_gets_what_a_project_surely_needs(marker: str, added: l
     assert packages.lines[1:] == added and bool(packages.remarks) == bool(added)
 
 
+def test_variables_get_their_values_here_unless_they_are_in_an_address(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("WORD", "2")
+    lines = ["a==${WORD}", "b @ https://me:${WORD}@example.invalid/b.zip"]
+    assert requirements.read(lines).lines == ["a==2", lines[1]]
+
+
+def test_extra_of_setuptools_may_be_in_a_file() -> None:
+    dynamic = 'tool.setuptools.dynamic.optional-dependencies.plots.file = ["plots.txt"]'
+    write({"pyproject.toml": f'project.name = "app"\n{dynamic}', "plots.txt": "a\n"})
+    assert held("pyproject.toml[plots]") == ["a"]
+
+
 def test_name_chooses_an_extra_and_a_group_but_a_reference_only_one() -> None:
     groups = 'dependency-groups = { x = ["a"], y = [{ include-group = "x" }] }\n'
     extras = 'project = { name = "app", optional-dependencies = { x = ["b"], z = ["app[x]"] } }\n'

@@ -17,6 +17,7 @@ import pyarrow
 from pyarrow import types
 
 from vivat._records import arrow, group_slices, record_remarks
+from vivat._records.arrow_types import contains
 from vivat._records.texts import plain_rows
 from vivat.shuffles import Group, Slice, chunks_of
 
@@ -112,7 +113,7 @@ def frames_of(
         elif types.is_string(column.type) and column.null_count and not has_nan:
             varying[number], filled = _Texts(column), column
         elif any(map(arrow.needs_objects, column.chunks)):
-            is_converted = has_nan and not arrow.loses_values_in_pandas(column.type)
+            is_converted = has_nan and _returns_from_pandas(column.type)
             varying[number] = _WithNan(name, column) if is_converted else _Nested(column)
             filled = pyarrow.nulls(len(column))
         else:
@@ -131,6 +132,11 @@ def frames_of(
                 frame.isetitem(number, values)
         yield key, frame
         start += size
+
+
+def _returns_from_pandas(type: pyarrow.DataType) -> bool:
+    """Returns true if a function can return a nested column as Arrow has converted it."""
+    return not arrow.loses_values_in_pandas(type) and not contains(type, types.is_map)
 
 
 class _Nullable:

@@ -21,6 +21,7 @@ from vivat._requirements.pyprojects import (
     Choice,
     Pyproject,
     add_project,
+    by_name,
     dependency_lines,
     table_at,
 )
@@ -85,6 +86,9 @@ class Reader:
 
     def add_line(self, line: str, origin: str) -> None:
         """Adds an option, a path or a package."""
+        if not line.startswith("-") and "://" not in _with_variables(line):
+            # Those in an address may be passwords, which only the workers should have.
+            line = _with_variables(line)
         line = self._with_local_path(line)
         requirement = parse(line)
         if line.startswith("-") and (later := self._later_links(line)):
@@ -234,14 +238,22 @@ class Reader:
                 raise usage(f"{path} does not list its dependencies", hint)
             for name in as_list(lists):
                 replace(self, folder=path.parent).add_path(name, str(path))
-        choice = Choice(extras, has_groups=True)
+        dynamic = by_name(table_at(project.tables, "tool.setuptools.dynamic.optional-dependencies"))
+        for extra in filter(dynamic.get, extras):
+            for name in as_list(dynamic[extra]["file"]):
+                replace(self, folder=path.parent).add_path(name, str(path))
+        listed = [name for name in extras if name in project.names() or name not in dynamic]
+        choice = Choice(listed, has_groups=True)
         self.packages.lines.extend(dependency_lines(self.packages, project, choice, marker))
 
 
 def _expanded(word: str) -> str:
     """Returns a path without its quotes, and with the values of `~` and `${NAME}`."""
-    path = os.path.expanduser(word.strip("'\" "))
-    return re.sub(r"\$\{([A-Z0-9_]+)\}", lambda found: os.environ.get(found[1], found[0]), path)
+    return _with_variables(os.path.expanduser(word.strip("'\" ")))
+
+
+def _with_variables(text: str) -> str:
+    return re.sub(r"\$\{([A-Z0-9_]+)\}", lambda found: os.environ.get(found[1], found[0]), text)
 
 
 def _is_toml(file: Path) -> bool:
