@@ -26,8 +26,8 @@ from lake_model import DEADLINE_SECONDS, FIRST_SEED, INTO_LAKE
 
 from vivat._client.command import binary
 
-# Together they have every ingredient. The last three have found faults.
-GATE_SEEDS = [1, 3, 5, 7, 14, 38, 81, 106, 121, 188, 327, 129, 275, 365]
+# Together they have every ingredient. The last four have found faults.
+GATE_SEEDS = [1, 3, 5, 7, 14, 38, 81, 106, 121, 188, 327, 129, 275, 365, 700110]
 REFUSALS_MAX = 5
 SHRINKING_TRIES_MAX = 60
 REMARKS = ["joined-keys", "null-lines", "text-key", "text-order"]

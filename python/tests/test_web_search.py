@@ -40,7 +40,6 @@ LONG_RUN_SEEDS = 500
 CAUSES = {
     "changes": ["changed"],
     "always breaks": ["broke", "ended too early"],
-    "compresses ranges": ["compress"],
 }
 
 

@@ -172,19 +172,11 @@ impl RemoteObject {
     /// Asks for a range, or else for the whole object. The caller must count the bytes.
     pub(crate) async fn get_part(&self, range: Option<Range<u64>>) -> Result<Part, RemoteError> {
         let start = range.as_ref().map_or(0, |range| range.start);
-        let mut options = self.options();
-        options.extensions.insert(AnyPart(range.clone()));
-        options.range = range.map(GetRange::Bounded);
-        let answer = soon(self.store.objects.get_opts(&self.path, options)).await?;
-
-        // A store in memory has no answers to fit.
-        let sent = answer.extensions.get().copied().unwrap_or(Sent {
-            first: answer.range.start,
-            size: Some(answer.meta.size),
-            is_range: true,
-            is_encoded: false,
-            has_its_length: true,
-        });
+        let (mut answer, mut sent) = self.request_part(range).await?;
+        if sent.is_encoded && sent.is_range && self.scheme == Scheme::Web {
+            // A proxy that compresses ranges may still send the whole file as it is.
+            (answer, sent) = self.request_part(None).await?;
+        }
         let problem = if sent.first > start {
             "the server sends a later range than was requested"
         } else if sent.is_encoded && (self.scheme == Scheme::Web || !sent.has_its_length) {
@@ -201,6 +193,26 @@ impl RemoteObject {
         };
         let detail = problem.to_owned();
         Err(RemoteError::Temporary { detail })
+    }
+
+    async fn request_part(
+        &self,
+        range: Option<Range<u64>>,
+    ) -> Result<(GetResult, Sent), RemoteError> {
+        let mut options = self.options();
+        options.extensions.insert(AnyPart(range.clone()));
+        options.range = range.map(GetRange::Bounded);
+        let answer = soon(self.store.objects.get_opts(&self.path, options)).await?;
+
+        // A store in memory has no answers to fit.
+        let sent = answer.extensions.get().copied().unwrap_or(Sent {
+            first: answer.range.start,
+            size: Some(answer.meta.size),
+            is_range: true,
+            is_encoded: false,
+            has_its_length: true,
+        });
+        Ok((answer, sent))
     }
 
     /// Reads a small object, and returns it with its metadata.

@@ -483,6 +483,11 @@ fn choose(plan: LogicalPlan, chooser: &Chooser, state: &SessionState) -> Result<
         or_union::split_joins(plan, chooser)
     })?;
 
+    // Broadcasts the smaller side of a join that still has no keys. `ranges.slt`
+    let chosen = for_speed("broadcast_smaller_side", chosen, |plan| {
+        range_join::broadcast_smaller_side(plan, chooser)
+    })?;
+
     // Counts the distinct values of many groups without a hash set for each. `groups.slt`
     for_speed("distinct_pairs", chosen, |plan| {
         distinct_pairs::count_pairs(plan, chooser)

@@ -12,6 +12,7 @@ use vivat_shared::reading::TableFormat;
 use vivat_shared::shown::shown;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::forms::FieldPath;
 use super::name_sets::Names;
 use super::remembered::Remembered;
 use super::{
@@ -147,10 +148,12 @@ impl InspectedInput {
         all: &Findings,
     ) -> Result<Vec<ChangedColumn>, EngineError> {
         let (before, now) = (self.columns_from(earlier)?, self.columns_from(all)?);
+        let null_keys = earlier.object.null_keys();
         let mut changed = Vec::new();
         // New columns come after the earlier ones.
         for (before, now) in before.schema.fields().iter().zip(now.schema.fields()) {
             let name = before.name();
+            let before = &with_first_types(before, now, std::slice::from_ref(name), &null_keys);
             let (had_values, changes_notation) = match earlier.header.values(name) {
                 _ if !self.is_text() => (name == now.name(), false),
                 Some(values) if self.format != Some(TableFormat::JsonLines) => (
@@ -291,6 +294,30 @@ impl ChangedColumn {
         }
         format!("from {before} to {now}")
     }
+}
+
+/// Returns an earlier struct in which the fields that were always null have the types of `now`.
+/// Their first values change no row that was loaded.
+fn with_first_types(
+    before: &FieldRef,
+    now: &FieldRef,
+    path: &[String],
+    null_keys: &[FieldPath],
+) -> FieldRef {
+    let (DataType::Struct(earlier), DataType::Struct(later)) =
+        (before.data_type(), now.data_type())
+    else {
+        return before.clone();
+    };
+    let fields = earlier.iter().map(|field| {
+        let path = [path, std::slice::from_ref(field.name())].concat();
+        match later.find(field.name()) {
+            Some((_, later)) if null_keys.contains(&path) => later.clone(),
+            Some((_, later)) => with_first_types(field, later, &path, null_keys),
+            None => field.clone(),
+        }
+    });
+    Arc::new(Field::clone(before).with_data_type(DataType::Struct(fields.collect())))
 }
 
 /// Returns the type with which a query computes. Texts like `$5` have that of their values.

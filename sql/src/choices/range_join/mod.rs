@@ -12,6 +12,7 @@
 //! and serves neither open ends nor a single inequality.
 
 mod bounds;
+mod broadcast;
 mod index;
 mod keyed;
 mod keys;
@@ -36,9 +37,9 @@ use datafusion::physical_plan::{
 use futures_util::{TryStreamExt, stream};
 
 use self::bounds::Condition;
+pub(crate) use self::broadcast::broadcast_smaller_side;
 pub(crate) use self::keyed::with_optional_index;
 use super::{Chooser, Rule};
-use crate::inspect::estimated_rows;
 use crate::trees::{Plan, RewriteTree, Rewritten, reset_with_inputs};
 
 type ExprRef = Arc<dyn PhysicalExpr>;
@@ -58,9 +59,6 @@ pub(crate) fn replace_nested_loops(plan: Plan, chooser: &Chooser) -> Rewritten<P
         if let Some(join) = nested_loop(&plan)
             && let Some(condition) = join.filter().and_then(Condition::from_filter)
         {
-            if let Some(rows) = estimated_rows(join.left()) {
-                chooser.note(Rule::RangeIndex, "the side that all tasks read", rows);
-            }
             let kind = (*join.join_type(), join.projection().as_deref());
             let join: Plan = Arc::new(RangeJoinExec::new(&plan, kind, condition, chooser));
             return Ok(Transformed::yes(join));
