@@ -69,8 +69,10 @@ class Server(ThreadingTCPServer):
         self.log: list[str] = []
         self.met: Counter[str] = Counter()
         # A client must not send a request again while it is in here.
-        self.put_off: dict[bytes, float] = {}
-        self.too_early = 0
+        # The request that was last put off on a connection, and until when. Each has a thread.
+        self.connection = threading.local()
+        # The requests that were repeated before their times.
+        self.too_early: dict[bytes, float] = {}
 
     def has(self, habit: str, chance: float = 1) -> bool:
         is_met = habit in self.habits and self.random.random() < chance
@@ -104,7 +106,12 @@ class Answer:
         server = self.server
         # A store's requests differ in the times of their signatures.
         key = b" ".join([self.method, *re.findall(rb"bytes=\S+", self.request)])
-        server.too_early += time.time() < server.put_off.pop(key, 0)
+        earlier, until = vars(server.connection).pop("put_off", (b"", 0))
+        if key == earlier and time.time() < until:
+            server.too_early[key] = until
+        elif time.time() >= server.too_early.get(key, 0):
+            # This is the repeat. The early request was that of a second reader.
+            server.too_early.pop(key, None)
         if server.strikes_with("errors"):
             self.status = server.random.choice([408, 429, 500, 502, 503, 504])
         elif server.strikes_with("retry after"):
@@ -113,7 +120,7 @@ class Answer:
             date = formatdate(now + SECONDS_TO_WAIT, usegmt=True)
             self.headers = [b"Date: " + formatdate(now, usegmt=True).encode()]
             self.add(f"Retry-After: {server.random.choice([SECONDS_TO_WAIT, date])}")
-            server.put_off[key] = now + SECONDS_TO_WAIT
+            server.connection.put_off = key, now + SECONDS_TO_WAIT
         return self.status != 200
 
     def is_redirected(self) -> bool:
