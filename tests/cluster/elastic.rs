@@ -114,7 +114,7 @@ fn detached_and_timed_out_jobs_wait_without_workers_and_show_in_the_metrics() {
 
 /// Starts the script of the manual. Its log has a line for each command that it runs.
 fn start_loop(cluster: &Cluster) -> Process {
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/elastic.md"));
+    let page = fs::read_to_string(Path::new(ROOT).join("docs/workers.md"));
     let page = page.expect("it is in the checkout");
     let (_, rest) = page.split_once("#!/bin/sh\n").expect("it has the script");
     let (script, _) = rest.split_once("```").expect("its block ends");

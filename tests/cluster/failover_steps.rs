@@ -1,6 +1,6 @@
 //! The leader dies in the plan and in the commit of a query, and of a step that runs per input.
 //!
-//! `docs/testing.md` lists the tests for the other kinds of steps and their phases.
+//! `docs/development/testing.md` lists the tests for the other kinds of steps and their phases.
 
 use serde_json::json;
 

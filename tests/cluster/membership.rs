@@ -1,6 +1,6 @@
 //! Masters are replaced, added and removed, and their state is saved and restored (S1, S5, S8, S9).
 //!
-//! The commands are those of `docs/recovery.md`.
+//! The commands are those of `docs/upgrade.md`.
 
 use std::fs;
 use std::process::Output;

@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn manual_tells_which_variables_stores_read_and_which_they_do_not() {
-        let manual = include_str!("../../../docs/object-stores.md");
+        let manual = include_str!("../../../docs/store-settings.md");
         let (read, rest) = manual.split_once("does not read").unwrap();
         let (not_read, _) = rest.split_once("\n\n").unwrap();
         for (text, expected, count) in [(read, true, 18), (not_read, false, 3)] {
