@@ -22,7 +22,7 @@ use vivat_shared::view::JobView;
 use crate::suggest;
 use crate::worker_names::NamedWorker;
 
-/// Exit codes, which docs/jobs.md documents for scripts.
+/// Exit codes. Their comments are the table in docs/jobs.md.
 pub mod exit {
     /// The job failed, or something else that has no code of its own.
     pub const FAILED: u8 = 1;
@@ -34,17 +34,17 @@ pub mod exit {
     pub const CONFLICT: u8 = 4;
     /// A retry may help.
     pub const TEMPORARY: u8 = 5;
-    /// Not allowed.
+    /// Not allowed, or beyond your limit on stored bytes.
     pub const NOT_ALLOWED: u8 = 6;
-    /// The job was cancelled.
+    /// The job was cancelled, a question was not confirmed, or Ctrl-C ended an upload or a fetch.
     pub const CANCELLED: u8 = 7;
-    /// The job is done, but has left out inputs that failed.
+    /// The job is done, but `--keep-going` has left out inputs that failed.
     pub const INPUTS_FAILED: u8 = 8;
-    /// A master's or worker's own core failed; its supervisor starts it again.
+    /// A master or worker has failed in itself. Start it again.
     pub const FATAL: u8 = 70;
-    /// `--timeout` passed.
+    /// `--timeout` has passed. On a cluster, the job keeps running.
     pub const TIMEOUT: u8 = 124;
-    /// Ended by Ctrl-C.
+    /// Ctrl-C has ended the command at any other time.
     pub const INTERRUPTED: u8 = 130;
 }
 
