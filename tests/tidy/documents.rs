@@ -2,27 +2,47 @@
 
 use std::path::Path;
 
-use crate::tree::Tree;
+use crate::tree::{SourceFile, Tree};
 
-const PAGE_LINES_MAX: usize = 250;
+/// The words that each part may have. A folder counts without its subfolders.
+const WORDS_MAX: [(&str, usize); 4] = [
+    ("docs/guide", 11_000),
+    ("docs", 58_000),
+    ("ARCHITECTURE.md", 4_500),
+    ("README.md", 1_100),
+];
 /// The list of all pages.
 const INDEX: &str = "docs/README.md";
+/// Released binaries, alarms and manifests print the paths of these pages.
+const RELEASED_PAGES: &str = "alarms delta kubernetes limits python-packages sandbox secrets setup \
+    slurm store-settings";
 
-/// Returns pages of the manual that are too long, or to which its index does not link.
-pub fn check_pages(tree: &Tree) -> Vec<String> {
+/// Returns the parts of the manual that are too long.
+pub fn check_words(tree: &Tree) -> Vec<String> {
+    let mut violations = Vec::new();
+    for (part, words_max) in WORDS_MAX {
+        let words: usize = tree
+            .with_suffix(".md")
+            .filter(|page| page.path == part || folder_of(&page.path) == Path::new(part))
+            .map(|page| page.text.split_whitespace().count())
+            .sum();
+        if words > words_max {
+            violations.push(format!(
+                "{part}: {words} words of at most {words_max}: say each fact once, and move what \
+                 only developers need to the head of its module"
+            ));
+        }
+    }
+    violations
+}
+
+/// Returns the pages of the manual to which its index does not link.
+pub fn check_index(tree: &Tree) -> Vec<String> {
     let index = tree.files.iter().find(|file| file.path == INDEX);
     let listed = index.map_or_else(Vec::new, |index| links(&index.text));
     let mut violations = Vec::new();
     for page in tree.with_suffix(".md") {
-        let name = page.path.strip_prefix("docs/");
-        let lines = page.text.lines().count();
-        if (name.is_some() || page.path == "README.md") && lines > PAGE_LINES_MAX {
-            violations.push(format!(
-                "{}: {lines} lines of at most {PAGE_LINES_MAX}: give each topic a page",
-                page.path
-            ));
-        }
-        if let Some(name) = name
+        if let Some(name) = page.path.strip_prefix("docs/")
             && page.path != INDEX
             && !listed.iter().any(|(path, _)| *path == name)
         {
@@ -32,11 +52,46 @@ pub fn check_pages(tree: &Tree) -> Vec<String> {
     violations
 }
 
+/// Returns the missing pages that a release or one of today's files names, as in a message.
+pub fn check_named_pages(tree: &Tree) -> Vec<String> {
+    let mut violations = Vec::new();
+    let mut check = |origin: &str, page: &str| {
+        let path = format!("docs/{page}.md");
+        if !tree.files.iter().any(|file| file.path == path) {
+            violations.push(format!("{origin} names {path}, which is missing"));
+        }
+    };
+    for page in RELEASED_PAGES.split_whitespace() {
+        check("a release", page);
+    }
+    // The samples of these rules name pages that do not exist.
+    let is_checked = |file: &&SourceFile| !file.path.starts_with("tests/tidy/");
+    for file in tree.files.iter().filter(is_checked) {
+        for page in named_pages(&file.text) {
+            check(&file.path, page);
+        }
+    }
+    violations
+}
+
+/// Returns `guide/python` for each `docs/guide/python.md` in a text.
+fn named_pages(text: &str) -> impl Iterator<Item = &str> {
+    let is_in_name = |letter: char| letter.is_ascii_lowercase() || "-/".contains(letter);
+    text.split("docs/")
+        .skip(1)
+        .filter_map(|rest| Some(rest.split_once(".md")?.0))
+        .filter(move |page| page.chars().all(is_in_name))
+}
+
+fn folder_of(path: &str) -> &Path {
+    Path::new(path).parent().unwrap_or(Path::new(""))
+}
+
 /// Returns relative links in documents that lead to missing files or headings.
 pub fn check_links(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
     for file in tree.with_suffix(".md") {
-        let folder = Path::new(&file.path).parent().unwrap_or(Path::new(""));
+        let folder = folder_of(&file.path);
         for (path, anchor) in links(&file.text) {
             let target = tree.root.join(folder).join(path);
             let is_found = if path.is_empty() {
@@ -66,7 +121,10 @@ fn links(text: &str) -> Vec<(&str, &str)> {
 
 /// Returns true if GitHub gives one of the headings this anchor.
 fn has_heading(text: &str, anchor: &str) -> bool {
-    text.lines()
+    // Every second piece is a block of code, whose comments look like headings.
+    text.split("```")
+        .step_by(2)
+        .flat_map(str::lines)
         .filter(|line| line.starts_with('#'))
         .any(|line| {
             let mut name = line.trim_start_matches(['#', ' ']).to_lowercase();
@@ -80,14 +138,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_or_unlisted_page_is_refused() {
-        let violations = |index, lines| {
-            let page = "line\n".repeat(lines);
-            check_pages(&Tree::of(&[(INDEX, index), ("docs/x.md", &page)])).len()
+    fn a_guide_with_too_many_words_is_refused() {
+        let half = "word ".repeat(5_500);
+        let violations = |last| {
+            let pages = [
+                ("docs/guide/a.md", half.as_str()),
+                ("docs/guide/b.md", half.as_str()),
+                (last, "word"),
+            ];
+            check_words(&Tree::of(&pages)).len()
         };
-        assert_eq!(violations("[x](x.md)", 250), 0);
-        assert_eq!(violations("[x](x.md)", 251), 1);
-        assert_eq!(violations("", 250), 1);
+        assert_eq!(violations("docs/c.md"), 0);
+        assert_eq!(violations("docs/guide/c.md"), 1);
+    }
+
+    #[test]
+    fn an_unlisted_page_is_refused() {
+        let violations = |index| check_index(&Tree::of(&[(INDEX, index), ("docs/x.md", "")])).len();
+        assert_eq!(violations("[x](x.md)"), 0);
+        assert_eq!(violations(""), 1);
+    }
+
+    #[test]
+    fn a_missing_page_of_a_message_or_a_release_is_refused() {
+        let files = [("a.rs", "docs/delta.md, docs/x.md"), ("docs/delta.md", "")];
+        let violations = check_named_pages(&Tree::of(&files)).join("\n");
+        assert!(violations.contains("a.rs names docs/x.md"));
+        assert!(violations.contains("a release names docs/sandbox.md"));
+        assert!(!violations.contains("delta"));
     }
 
     #[test]

@@ -109,7 +109,13 @@ fn links_between_documents_lead_somewhere() {
 
 #[test]
 fn pages_of_the_manual_are_short_and_listed() {
-    assert_none(&documents::check_pages(&Tree::load()));
+    assert_none(&documents::check_words(&Tree::load()));
+    assert_none(&documents::check_index(&Tree::load()));
+}
+
+#[test]
+fn pages_that_messages_and_releases_name_exist() {
+    assert_none(&documents::check_named_pages(&Tree::load()));
 }
 
 #[test]

@@ -13,6 +13,30 @@
 //! A file that no manifest lists and no job has tagged is the user's, and is never deleted (S17 to
 //! S20). A [Delta table](delta) has its log in the place of the manifest. This module knows neither
 //! grants nor programs.
+//!
+//! # The steps in each store
+//!
+//! Workers, the client's fetch and `--sequential` use this one driver. In a directory, the plan
+//! notes a hash of the result's cluster and job, and tasks stage tagged files beside the directory.
+//! The commit checks the staged and reused files, and that no name is the user's. It links them and
+//! the user's files into a new tree, locks, inspects again and exchanges the trees. It then empties
+//! the old tree by its list, and deletes the work of the jobs that were listed before.
+//!
+//! In an object store, tasks stage tagged objects below the prefix. The commit puts the manifest
+//! conditionally, with a list of what remains to copy and delete. It does that work, puts the
+//! manifest without the list, and then `_SUCCESS`.
+//!
+//! A job inspects before it stages. So every job whose work is listed before a commit has noted the
+//! old result, and can no longer win. A later plan must find the result that the first one has
+//! noted. Listings skip the job's own result (`source/own_output.rs`).
+//!
+//! The plan probes a directory's `Abilities` (`output/directory/probe.rs`), and refuses a place
+//! where no commit is safe. The commit may run on another mount, so it falls back call by call: to
+//! two renames, to copies, to a claim file. A failed sweep is left to the next job.
+//!
+//! A query that writes partitions or a Delta table names its files itself. Each task of its last
+//! stage sends them as one stream (`engine/src/table_files.rs`), and the worker stages them with a
+//! journal. Partitions then take the steps above.
 
 mod abilities;
 mod commit;

@@ -5,6 +5,41 @@
 //! configuration). Nothing else changes a job, task, attempt or worker. The scheduler and the
 //! duties are pure functions of that state and of what the leader knows about the workers. This
 //! crate can't do I/O, sleep, log or draw random numbers, because none of its dependencies can.
+//!
+//! # Rules of a job
+//!
+//! ARCHITECTURE.md has the life of a job. These rules add to it.
+//!
+//! Each grant is a command `AssignAttempts` in the log, each outcome a command `FinishAttempt`. If
+//! a worker is waiting, the grant of a plan, close or commit is in the entry that makes the task
+//! ready: that of the submission, or of the last report before it.
+//!
+//! - **A worker that drains hands its segments over.** The leader tells another worker to copy
+//!   them, and then proposes `MoveSegments`.
+//! - **A worker that leaves only asks** (`worker/src/departure.rs`). `apply` drains, resumes or
+//!   removes it, one worker after the other (`core/src/leaving.rs`). It does not register anew
+//!   while it asks, because the answer to its removal may have been lost. `core/src/drain.rs` says
+//!   whether it may go, as for a drain: the leader must have heard again from another holder of
+//!   each block.
+//! - **One module says what a worker is good for** (`core/src/state/reliance`): whether its copies
+//!   last, its data can be read, it may get data, it would run a task, and it counts as capacity.
+//!   The scheduler adds only preferences among the workers that it allows.
+//! - **A retry plans again.** A job that ends without a result keeps its round. If the new plan has
+//!   the same fingerprint of the inputs, the kept round replaces the new one. Otherwise the job
+//!   begins anew.
+//! - **A web file without ranges or a stable version is downloaded by the plan.** Grants name that
+//!   worker, and the others take its copy (`files/src/remote/downloads.rs`). Grants also pin the
+//!   versions of side files on the web (`worker/src/attempt/side_files.rs`).
+//! - **A job may limit its grants, and an admin an owner's slots** (`state/running_limit.rs`). The
+//!   scheduler and `apply` ask the same `GrantBudget`; workers count nothing. A reduce that waits
+//!   for a lost map lends its slot to that map.
+//! - **The demand for slots is a view** (`view/demand.rs`). The leader adds the commands that wait
+//!   for a first worker, which keep asking.
+//! - **Short jobs pass long ones.** The leader marks them (`scheduler/short_jobs.rs`), and a worker
+//!   runs one in its spare slot (`held/spare.rs`). An attempt that takes too long there is stopped,
+//!   unless its commands must not be repeated.
+//! - **Reduces that fetch segments hold no slot**, but count as held. The scheduler keeps room for
+//!   maps, or a lost map could never run again.
 
 pub mod age;
 pub mod apply;

@@ -10,6 +10,13 @@
 //! worker. Its loops read the state, propose commands that carry the leader's term, and act on the
 //! events that `apply` returned. So a leader that is wrong or late may waste a proposal, but cannot
 //! break a rule.
+//!
+//! A follower waits for the leader's lease before it asks for votes. If the leader's process is
+//! known to be gone, it skips the random wait that follows. The barrier is `OpenTerm`: after it,
+//! the proposals of earlier leaders are refused. Once the services are open, workers say what they
+//! hold. Missing grants are delivered again, and unknown attempts are killed. A worker that has not
+//! reported its disk yet counts as having room, and its first pull says if the disk is full.
+//! Leadership closes when the term or the leader changes, or a majority is silent for too long.
 
 mod ahead;
 mod alarm;

@@ -2,6 +2,32 @@
 //!
 //! The loop reads only the first entry of an index until a run is due. It remembers nothing about a
 //! run: `apply` refuses a due time that another proposal has used up.
+//!
+//! # The life of a schedule
+//!
+//! Only the leader reads cron lines and zones (`master/src/calendar`). The log has due times as
+//! numbers, so masters with different zone data agree.
+//!
+//! 1. `Put` stores the job with its placeholders, the owner's identity and the first due time. It
+//!    makes the job's uploads permanent.
+//! 2. The leader sleeps until the first time in an index (`leader/schedules.rs`). Then it asks the
+//!    masters for their clocks, and goes by the time that a majority has reached.
+//! 3. It proposes `Fire` with the due time, the next one and the filled job. `apply` checks that
+//!    this time is pending and no run is active. The same command advances the schedule, and
+//!    submits the job as the owner.
+//! 4. The entry that ends the job records the run. After a success, it also queues the due time in
+//!    each schedule that runs after this one. Step 3 follows for those.
+//!
+//! - **A refused run is a job that fails at once.** So it is listed and notifies like any other. A
+//!   schedule makes one such job a minute.
+//! - **A schedule stores where its last run's window ended.** That is the next `{previous}`,
+//!   whatever the cron line says. A restore clears it.
+//! - **An overdue run has no job yet.** The job that holds it up sends the notification, before its
+//!   own end.
+//! - **A revoked owner and a restored backup pause schedules** in the entry that records them.
+//!
+//! A key with a request outlives a job that has succeeded: `ForgetJob` keeps one hash of both
+//! (`state/kept_keys.rs`). It expires by the cluster's age, so a clock that jumps drops none.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,6 +4,29 @@
 //! store and merge kinds that they do not know. Each kind has its own bound.
 //!
 //! `apply` calls [`Details::merge`]. So the merging and its limits change only with a new level.
+//!
+//! # The life of a detail
+//!
+//! 1. An attempt adds it to its report, whatever the outcome (`shared/src/details`). It has a kind,
+//!    a key, protobuf bytes, and a rule: how to merge, how many keys to keep, and for how long.
+//! 2. The worker sends the kinds of release 0.4.0 in their old spelling, too (`shared/src/compat`).
+//!    The leader proposes what the level allows.
+//! 3. The job merges it (`state/reported.rs`). Each kind has its own bound, and an overflow is
+//!    marked.
+//! 4. Plans and commits get the job's details with their grants. Views have them, and the released
+//!    counters again.
+//!
+//! `apply` knows a few kinds. The scheduler also reads the first, to tell short jobs.
+//!
+//! - `DiscardedPlan`: it adds it, and reads if a round was already planned again for a wrong guess
+//!   (`apply/effects/guesses.rs`).
+//! - `KilledAttempts`, `ScheduledRun`, `ScheduleAlert`: it adds them.
+//! - `KeyedRequest`: it adds it, and compares a repeated submission with it.
+//! - `Inputs`: it reads the number of failed inputs, for second opinions and the runs of schedules.
+//! - `WrongSetup`, and those of `details/faults.rs`: it decides on partial failures.
+//!
+//! Counters are for the user's sums, and for a closed list of the engine's figures. The two have
+//! separate names and bounds.
 
 mod backups;
 mod commands;

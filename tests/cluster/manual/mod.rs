@@ -18,13 +18,15 @@ const PAGE_VARIABLE: &str = "MANUAL_PAGE";
 /// Returns the path in the checkout and the text of each page.
 pub fn pages() -> Vec<(String, String)> {
     let root = Path::new(ROOT);
-    let mut paths: Vec<String> = fs::read_dir(root.join("docs"))
-        .expect("it is in the checkout")
-        .map(|entry| entry.expect("it can be listed").file_name())
-        .map(|name| format!("docs/{}", name.to_string_lossy()))
-        .filter(|path| Path::new(path).extension() == Some("md".as_ref()))
-        .chain(["README.md".to_owned()])
-        .collect();
+    let mut paths = vec!["README.md".to_owned()];
+    for folder in ["docs", "docs/guide", "docs/development"] {
+        for entry in fs::read_dir(root.join(folder)).expect("it is in the checkout") {
+            let name = entry.expect("it can be listed").file_name();
+            if Path::new(&name).extension() == Some("md".as_ref()) {
+                paths.push(format!("{folder}/{}", name.to_string_lossy()));
+            }
+        }
+    }
     paths.sort();
     let with_text = |path: String| {
         let text = fs::read_to_string(root.join(&path)).expect("it is text");

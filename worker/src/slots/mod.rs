@@ -3,6 +3,27 @@
 //! A slot takes an attempt, does its work, records the outcome and takes the next. It knows neither
 //! the leader nor the worker's epoch, and of steps only what `dispatch` has. Every run of user code
 //! produces an outcome, unless it kills the process.
+//!
+//! # The life of an attempt
+//!
+//! A thread of `worker/src/slots` takes a grant, and makes an `Attempt` of it. One match on the
+//! kind of the step and on the work (`slots/dispatch.rs`) then calls a function of `steps/`. The
+//! slot turns its result or its panic into the outcome.
+//!
+//! Each of these folders of `worker/src` calls only those below it:
+//!
+//! - `slots/` has threads, panics, outcomes, and the replacement of a thread that does not stop.
+//! - `steps/` has `shuffle/`, `query/` and `per_input/`, which do not call each other, and the
+//!   commit and the notification.
+//! - `inputs/` has listings, splits and fingerprints, the columns of tables, and Delta logs.
+//!   `outputs/` has the job's output, and the `StagedPart` that a task opens, writes and finishes.
+//!   These two do not call each other.
+//! - `attempt/` has `Attempt` and the worker's `Services`: the log, secrets, side files, broadcasts
+//!   and the opener of files.
+//!
+//! A task of `each` takes this route: `dispatch`, `per_input::stage::run`, `run_inputs`, and the
+//! program's `run`. Masters know every task of a stage as a reduce, so its id and its outcome keep
+//! that released name.
 
 mod async_slots;
 mod dispatch;

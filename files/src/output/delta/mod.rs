@@ -12,6 +12,29 @@
 //! Every commit raises a transaction id of its job, so a second attempt changes nothing (S21). A
 //! job deletes only its own data files, and only when no commit of it can name them any more. Those
 //! of killed attempts stay until a vacuum.
+//!
+//! # The life of a write
+//!
+//! 1. The plan reads the table's columns and its ledgers, takes loaded files out of the input, and
+//!    writes a new ledger. That also keeps what the source's values have been
+//!    (`source/remembered.rs`). `task/load.rs` stops a load whose types would change earlier rows.
+//! 2. Tasks write their files under their final names.
+//! 3. The commit creates the next version of the log. That has a transaction id for the job, and
+//!    one that names the ledger. If the version is taken, it tries the next, unless `conflict.rs`
+//!    or the ledger finds that a rival has won. Every write is one `Commit`: what it read, removes
+//!    and adds. An append that read changed rows reports `Outdated`, and the masters plan it again.
+//!
+//! `files/` does the I/O and decides on conflicts. It reaches the Delta kernel through
+//! `engine/src/delta_log.rs`. `remote/conditions.rs` probes which conditions a store honours. Where
+//! commits cannot exclude each other, `output/delta/writer.rs` keeps a table to one writer, and
+//! notices a stale mount.
+//!
+//! A vacuum (`output/delta/vacuum`) and a restore (`output/delta/restore.rs`) are jobs whose commit
+//! does all the work. Each writes a note and then looks for the other's (`intents.rs`), so that no
+//! vacuum deletes what a restore brings back. Only a vacuum deletes committed ledgers.
+//! `delta/properties.rs` respells a table's properties for the kernel. `output/delta/checkpoint.rs`
+//! drops the transaction ids of finished jobs, and takes back a commit that has landed below a
+//! cleaned log.
 
 mod checkpoint;
 mod commit;

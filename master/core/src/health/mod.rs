@@ -5,6 +5,32 @@
 //!
 //! Load is no evidence. A worker becomes unhealthy only if its own disk check fails, if others
 //! cannot reach it, or if a task has stalled there and has run without a stall elsewhere.
+//!
+//! # Partial failures
+//!
+//! Heartbeats go on while a disk, a mount, a key, a process or a link has failed. The worker often
+//! cannot tell. Others can, because the same work succeeds elsewhere. These rules hold from level 5
+//! on; docs/health.md has what users see.
+//!
+//! - A file, key or command is missing on one worker. The attempt fails, or its plan reports an
+//!   `Absence`. The table in `state/opinions.rs` then lets another worker run the task. After the
+//!   plan, that is the planner.
+//! - An attempt stalls. Its worker says so in each heartbeat, and `scheduler/stalls.rs` starts a
+//!   backup or orders the worker to abandon it.
+//! - A disk fails, or a worker is cut off. The worker's checks or its peers notice that, and this
+//!   module proposes `SetHealth`. The worker then gets no blocks, and only tasks that no other can
+//!   run.
+//! - A store is away. The attempt reports a `StoreOutage`, and `apply/store_outage.rs` pauses the
+//!   job. One task tries again (`state/store_wait.rs`).
+//!
+//! These rules decide:
+//!
+//! - **Absence never overrules presence.** A failure is final only when two workers agree, or no
+//!   other can be asked.
+//! - **Only the worker can fence a commit or a command.** An attempt passes a gate before it does
+//!   what must not happen twice (`Progress::pass_recall`). The order to abandon it closes the same
+//!   gate, so exactly one of the two wins. Only a failed disk overrides that, between two commands
+//!   (`is_lost_with_disk`).
 
 mod links;
 mod readers;

@@ -1,4 +1,27 @@
 //! A dataset in the directory: its blocks in order, and the workers that have them.
+//!
+//! # The life of a dataset
+//!
+//! The client opens the dataset, sends blocks from worker to worker, and seals it. Each block is
+//! synced on every worker before it is acknowledged. The entry that seals the dataset makes it
+//! visible. A job holds a dataset by its id, so it cannot vanish under the job.
+//!
+//! If a worker takes no copy, the writer asks the leader for another (S22). A job that ends without
+//! a result stays a reader of its uploads. The leader removes the uploads and results that killed
+//! clients have left (`master/core/src/temporary.rs`).
+//!
+//! A writer says whether its block is temporary. Only small temporary blocks may use a store's
+//! headroom (`worker/store/src/space.rs`), and heartbeats tell the room for both kinds. So small
+//! jobs run on full workers.
+//!
+//! `apply` checks new blocks and results against their owner's limit (`master/core/src/stored.rs`).
+//! Clients announce sizes, and running tasks tell theirs with each block, but only so that the
+//! leader can stop them sooner.
+//!
+//! Workers report all their blocks after registration and once a minute; the leader corrects the
+//! directory. A lost worker stays listed as a holder, because its disk may come back. Blocks with
+//! too few copies are copied, the rarest first. A block is deleted only if the log says that its
+//! dataset is gone, or that enough other copies exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -4,6 +4,17 @@
 //! `reuse` finds the inputs that must run, and `plan` divides them. `stage` begins a task, and
 //! `task` runs its inputs and decides with `blame` what a failure means; `writer` takes their
 //! results. The job's commit, or `dataset`, makes one result of those.
+//!
+//! # The life of such a step
+//!
+//! 1. Its plan compares the inputs with the earlier manifest and journals, and divides those that
+//!    must run among tasks. Masters see only the tasks.
+//! 2. A task runs one input after another, and repeats one that fails. For `each`, a confined
+//!    process serves the inputs through pipes.
+//! 3. It writes a part, or pending files and a journal. It lists failed inputs in a block beside
+//!    its log, where `job failures` reads them.
+//! 4. The commit links the files of accepted attempts into the result. For a dataset, a second
+//!    stage copies them and writes their list.
 
 mod amend;
 mod blame;
