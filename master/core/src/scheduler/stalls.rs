@@ -6,6 +6,10 @@
 //!
 //! No worker with a stalled attempt gets another one's task. So if a shared mount hangs for
 //! everybody, the tasks stay where they are.
+//!
+//! A task that stalls during a second opinion returns to the first worker after `OPINION_WAIT_MS`,
+//! if there is no third one. So does a task that waits for a worker whose attempts all stall. A
+//! worker that the job has overruled gets one more try at each task that has moved three times.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,6 +12,9 @@
 //! A task of the next stage gathers its own entries of all indexes, and then its own runs. So it
 //! reads nothing of other tasks, and asks each worker for many parts at once. Blocks have
 //! checksums, so parts need none. Only the version that wrote a part reads it.
+//!
+//! A task asks each worker about three times, and once more for each MiB. For each part and
+//! request, that worker reads at least one chunk of 64 KiB from its disk.
 
 mod columns;
 mod fetch;
