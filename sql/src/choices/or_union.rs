@@ -9,6 +9,9 @@
 //! The rows without a partner pass an anti join for each branch, one after the other. Outer, semi
 //! and anti joins are made of those. All branches must see the same rows, so a side is materialized
 //! unless it only reads a table.
+//!
+//! Each branch needs an equality between the sides. In an inner join, it may instead test only one
+//! side. A join with a further equality beside the `or` is already a hash join, and is not split.
 
 use std::sync::Arc;
 

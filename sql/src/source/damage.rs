@@ -3,6 +3,7 @@
 //! A query answers from the records that it can read, and remarks on the others. A removal would
 //! take the missing records for rows that must go. Scans do the check, so it costs no further pass,
 //! and files that the query skips by their folders do not count.
+//! With `--skip-bad-records`, CSV and logs are read once more, to count their bad records.
 
 use datafusion::arrow::datatypes::Schema;
 use vivat_engine::scalar::Values;

@@ -4,6 +4,8 @@
 //!
 //! - The note of its first plan is gone. No attempt commits without that note.
 //! - Its cluster has ended with its command, or it is so old that a retry is refused.
+//!
+//! A checkpoint has a row for each file, and for each that was removed within the retention.
 
 use std::collections::HashSet;
 use std::io;

@@ -10,6 +10,10 @@
 //!
 //! `graph` collects neighbouring joins, `search` finds their order, and `build` joins them again.
 //! Any other operator, an outer join too, stays in its place and counts as one table.
+//!
+//! A join also stays if its key can fail or adds `bigint` on both sides, because an earlier join
+//! may remove the bad rows. So does one with an ordered subquery whose order reaches `first` or
+//! `list`. A key like `t + interval 1 day` moves, though it can fail at the end of its type.
 
 mod build;
 mod graph;

@@ -13,6 +13,9 @@
 //! A table that picks among ties is always shared, because two copies could pick different rows.
 //! Any other is shared if that saves work. Tables that call `random` are left to
 //! `rewrite/volatile.rs`: only the text tells two uses of one from two subqueries that look alike.
+//!
+//! Sharing saves no work if every use has a filter that would reach the table's scans. If the table
+//! has more than one group for four rows, `day = 1 and id in (from w)` counts as such a filter.
 
 mod copies;
 mod filters;
