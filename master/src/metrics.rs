@@ -138,42 +138,62 @@ impl Metrics {
         for (name, help, family) in [
             (
                 "attempts_finished",
-                "Outcomes of attempts, by verdict",
+                "Reports of ended attempts that the leader has `accepted` or `refused`",
                 &self.finished,
             ),
             (
                 "calls_refused",
-                "Calls refused because of their caller, by reason",
+                "Calls refused for `no-identity`, `not-allowed` or `too-often`",
                 &self.calls_refused,
             ),
-            ("joinings", "Tries to join, by verdict", &self.joinings),
+            (
+                "joinings",
+                "Tries to join: `joined`, or the reason for the refusal",
+                &self.joinings,
+            ),
         ] {
             registry.register(name, help, family.clone());
         }
         for (name, help, counter) in [
-            ("commands", "Commands proposed", &self.commands),
+            ("commands", "Changes proposed as leader", &self.commands),
             (
                 "attempts_granted",
-                "Attempts granted",
+                "Attempts given to workers",
                 &self.attempts_granted,
             ),
             (
                 "attempts_revoked",
-                "Granted attempts taken away",
+                "Attempts taken away from workers",
                 &self.attempts_revoked,
             ),
-            ("grants_refused", "Grants refused", &self.grants_refused),
+            (
+                "grants_refused",
+                "Assignments of attempts that were out of date when applied",
+                &self.grants_refused,
+            ),
             (
                 "attempts_taken_back",
-                "Attempts that workers were asked to return",
+                "Attempts that workers were asked to return before they began",
                 &self.taken_back,
             ),
-            ("backups", "Backups proposed", &self.backups),
-            ("workers_expired", "Workers expired", &self.workers_expired),
-            ("elections", "Raft terms that began", &self.elections),
+            (
+                "backups",
+                "Backup attempts proposed for slow tasks",
+                &self.backups,
+            ),
+            (
+                "workers_expired",
+                "Workers that the leader has declared gone",
+                &self.workers_expired,
+            ),
+            (
+                "elections",
+                "Terms that this master has seen begin",
+                &self.elections,
+            ),
             (
                 "workers_sent_on",
-                "Worker calls answered with not leader",
+                "Calls of workers that were redirected to the leader",
                 &self.workers_sent_on,
             ),
         ] {
@@ -185,10 +205,14 @@ impl Metrics {
 impl Snapshot {
     fn register_counts(&self, registry: &mut Registry) {
         for (name, help, count) in [
-            ("term", "Raft term", self.term),
+            (
+                "term",
+                "Raft term, which rises with each election",
+                self.term,
+            ),
             (
                 "leads",
-                "1 while this replica's leader services are open",
+                "1 while this master is the leader and serves requests",
                 self.leads.into(),
             ),
             (
@@ -203,22 +227,22 @@ impl Snapshot {
             ),
             (
                 "proposals_waiting",
-                "Requests that wait for an entry",
+                "Requests that wait for a log entry",
                 self.proposals_waiting,
             ),
             (
                 "pulls_waiting",
-                "Pulls of workers that wait for work",
+                "Requests of workers that wait for work",
                 self.pulls_waiting,
             ),
             (
                 "tasks_waiting",
-                "Maps and reduces that could run now if there were more slots",
+                "Tasks that wait only for a slot, on the leader",
                 self.tasks_waiting,
             ),
             (
                 "jobs_unstored",
-                "Ended jobs that stay because the last try to store them failed",
+                "Ended jobs that could not be moved to the job history, on the leader",
                 self.jobs_unstored,
             ),
             (
@@ -241,7 +265,7 @@ impl Snapshot {
             ),
             (
                 "snapshot_copied_longest",
-                "Longest time that nothing was applied because the state was copied",
+                "Longest pause while the state was copied for a snapshot",
                 self.longest.snapshot_copied_us,
             ),
             (
@@ -258,7 +282,7 @@ impl Snapshot {
             let (seat, reason) = (seat.0.to_string(), it.reason.word().to_owned());
             (vec![("seat", seat), ("reason", reason)], it.for_ms)
         });
-        let help = "For how long a master that votes has not followed the leader, and why";
+        let help = "How long a voting master has been `unreachable`, `behind` or `disk-old`";
         registry.register("not_following_ms", help, gauges(lags.clone()));
         let lags = lags.map(|(labels, ms)| (labels, Duration::from_millis(ms).as_secs_f64()));
         registry.register("not_following_seconds", help, gauges(lags));
@@ -281,24 +305,25 @@ impl Snapshot {
         for (name, help, states) in [
             (
                 "schedules",
-                "Schedules by state, on the leader",
+                "Schedules that are `active` or `paused`, on the leader",
                 [("active", counts.active), ("paused", counts.paused)],
             ),
             (
                 "schedules_failing",
-                "Active schedules whose last run has failed or was refused, on the leader",
+                "Active schedules whose last run has `failed` or was `refused`, on the leader",
                 [("failed", counts.failed), ("refused", counts.refused)],
             ),
             (
                 "schedules_stopped",
-                "Schedules that the cluster has paused or whose run is blocked, on the leader",
+                "Schedules that the cluster has `paused` or whose run is `blocked`, on the leader",
                 [("paused", counts.stopped), ("blocked", counts.blocked)],
             ),
         ] {
             let states = states.map(|(state, count)| (vec![("state", state.to_owned())], count));
             registry.register(name, help, gauges(states));
         }
-        let help = "Active schedules whose next run has waited for a minute, on the leader";
+        let help = "Active schedules that are a minute late or were misled by fast clocks, \
+                    on the leader";
         registry.register("schedules_overdue", help, ConstGauge::new(counts.overdue));
         let help = "Due times that lack a success and were not dismissed, on the leader";
         registry.register(
@@ -317,7 +342,7 @@ impl Snapshot {
         ] {
             runs.get_or_create(&[("state", state)]).inc_by(count);
         }
-        let help = "Runs of schedules by their end; all masters have the same numbers";
+        let help = "Runs that `succeeded`, `failed`, or were `cancelled`, `refused` or `skipped`";
         registry.register("schedule_runs", help, runs);
     }
 
@@ -325,12 +350,12 @@ impl Snapshot {
         for (name, help, until) in [
             (
                 "certificate_expiry_timestamp_seconds",
-                "When this master's certificate expires, in seconds since 1970",
+                "When this master's certificate expires, in Unix time",
                 self.certificate_until,
             ),
             (
                 "authority_expiry_timestamp_seconds",
-                "When the authority expires, in seconds since 1970",
+                "When the authority expires, in Unix time",
                 self.authority_until,
             ),
         ] {
@@ -346,7 +371,7 @@ impl Snapshot {
             ];
             (labels, 1_u64)
         });
-        let help = "1 for each connected worker with a fault, on the leader";
+        let help = "1 for each `impaired`, `unhealthy` or `on-trial` worker, on the leader";
         registry.register("workers_unhealthy", help, gauges(unhealthy));
         let help = "Connected workers with hardly any room for datasets, on the leader";
         registry.register("workers_full", help, ConstGauge::new(self.workers_full));
@@ -355,7 +380,11 @@ impl Snapshot {
         registry.register("cluster_info", help, cluster);
         for (name, help, counts) in [
             ("workers", "Workers by state", &self.workers),
-            ("jobs", "Jobs by state", &self.jobs),
+            (
+                "jobs",
+                "Jobs that are `queued`, `running`, `succeeded`, `failed` or `cancelled`",
+                &self.jobs,
+            ),
         ] {
             let counts = counts.iter().map(|it| (vec![("state", it.0.into())], it.1));
             registry.register(name, help, gauges(counts));

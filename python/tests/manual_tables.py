@@ -17,7 +17,7 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-TABLE = re.compile(r"(?m)^(<!-- table: (.*) -->\n)(?:\|.*\n)*")
+TABLE = re.compile(r"(?m)^(<!-- table: ([^>]*) -->\n)(?:\|.*\n)*")
 LIMIT = re.compile(r"(\d[\d,]*(?: (?:bytes|[KMG]iB|s|min|hours))?)((?: [a-z]+)? \(`([A-Z_]+)`\))")
 UNITS = {
     "BYTES": [(1 << 30, " GiB"), (1 << 20, " MiB"), (1 << 10, " KiB"), (1, " bytes")],
@@ -71,7 +71,37 @@ def exit_codes(_: list[str]) -> str:
     return table(["Code", "Meaning"], [("0", "Done."), *rows])
 
 
-KINDS = {"flags": flags, "parameters": parameters, "exit-codes": exit_codes}
+def metric_helps(process: str) -> dict[str, str]:
+    """Returns the help texts of a master's or worker's metrics, by the names in its source."""
+    text = (ROOT / process / "src/metrics.rs").read_text().partition("#[cfg(test)]")[0]
+    text = re.sub(r"\\\n +", "", text)
+    helps: dict[str, str] = {}
+    variable = ""
+    # A name stands before its text, or before the variable `help` that has the text.
+    pattern = r'let help =\s+"(.+)";|"(\w+)",\s+(?:"([A-Z\d][^"]*)"|help\b)'
+    for assigned, name, literal in re.findall(pattern, text):
+        variable = assigned or variable
+        if name:
+            helps[name] = literal or variable
+    return helps
+
+
+def metrics(words: list[str]) -> str:
+    """Takes `master` or `worker`, and its metrics as served, like `joinings_total{verdict}`.
+
+    Metrics with the same help text differ only in their unit, and share a row.
+    """
+    process, *served = words
+    helps = metric_helps(process)
+    rows: dict[str, list[str]] = {}
+    for metric in served:
+        name = metric.partition("{")[0].removesuffix("_total")
+        meaning = helps.get(name) or helps[re.sub(r"_(seconds|us|bytes)$", "", name)]
+        rows.setdefault(meaning, []).append(f"`vivat_{process}_{metric}`")
+    return table(["Metric", "Meaning"], ((", ".join(names), text) for text, names in rows.items()))
+
+
+KINDS = {"flags": flags, "parameters": parameters, "exit-codes": exit_codes, "metrics": metrics}
 
 
 @cache

@@ -99,10 +99,10 @@ fn registry(facts: &Facts, usage: Usage) -> Registry {
             "1 while a leader knows this worker",
             u64::from(is_registered),
         ),
-        ("slots", "Attempts that run at once", facts.slots.into()),
+        ("slots", "Attempts that can run at once", facts.slots.into()),
         (
             "attempts_held",
-            "Attempts granted to this worker",
+            "Attempts that run or wait here",
             held as u64,
         ),
         ("attempts_running", "Attempts that run", running as u64),
@@ -111,10 +111,10 @@ fn registry(facts: &Facts, usage: Usage) -> Registry {
         registry.register(name, help, ConstGauge::new(value));
     }
     for (name, help, bytes) in [
-        ("blocks", "Disk space that blocks take", usage.used),
+        ("blocks", "Disk space that datasets take", usage.used),
         (
             "blocks_limit",
-            "Disk space that blocks may take",
+            "Disk space that datasets may take (`--disk`)",
             usage.budget,
         ),
     ] {
@@ -123,25 +123,26 @@ fn registry(facts: &Facts, usage: Usage) -> Registry {
     for (name, help, count) in [
         (
             "attempts_succeeded",
-            "Attempts with a result since the start",
+            "Attempts that ended with a result",
             sums.results,
         ),
-        (
-            "attempts_failed",
-            "Attempts that failed since the start",
-            sums.failures,
-        ),
+        ("attempts_failed", "Attempts that failed", sums.failures),
     ] {
         registry.register(name, help, ConstCounter::new(count));
     }
     let busy = ConstCounter::new(sums.busy.as_secs_f64());
-    registry.register_with_unit("busy", "Time that slots were taken", Unit::Seconds, busy);
+    registry.register_with_unit(
+        "busy",
+        "Busy time, summed over all slots",
+        Unit::Seconds,
+        busy,
+    );
     if let Some(keyring) = &facts.keyring {
         let until = keyring.current().validity().until;
         let until = until.duration_since(UNIX_EPOCH).unwrap_or_default();
         registry.register_with_unit(
             "certificate_expiry_timestamp",
-            "When this worker's certificate expires, since 1970",
+            "When this worker's certificate expires, in Unix time",
             Unit::Seconds,
             ConstGauge::new(until.as_secs_f64()),
         );

@@ -1,5 +1,13 @@
 //! Tickets for blocks and segments. Workers don't know who owns a dataset, or which attempts are
 //! granted to other workers. So their callers present a ticket that the leader has signed.
+//!
+//! A client gets tickets of one hour for its own datasets and those that are shared with it. A
+//! worker gets these tickets:
+//!
+//! - for a week, to read the datasets of each attempt, and to fetch the segments of each reduce;
+//! - for an hour, to write a dataset while it runs an attempt that writes to it;
+//! - for an hour, to read a block that it must copy;
+//! - for an hour, to pass on the blocks of a client or another worker. Only it can use that ticket.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

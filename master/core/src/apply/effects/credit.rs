@@ -3,6 +3,8 @@
 //! Attempts queue on their worker, so the time since the grant overstates how long they ran. An
 //! attempt counts the time that its worker measured. One that is killed has no report, and counts
 //! from when a slot was free for it. One that is lost counts nothing: nobody knows when it stopped.
+//! Neither does a reduce that only waited for maps. Bytes are the input of successful maps and the
+//! output of successful reduces, as the workers report them.
 
 use vivat_shared::attempt::{Counters, counters as names};
 use vivat_shared::caller::{Principal, Sort};
