@@ -299,6 +299,14 @@ class Cluster:
         """Returns a flow over a table with its types: files, a query's result or a data frame.
 
         `map_batches` gets Arrow batches, and other functions a dict for each row.
+
+        Dictionaries and large strings are read as `string`, categories as their values, and all
+        columns as nullable. A map is a list of pairs in a row. Timestamps and durations with
+        nanoseconds need pandas on the workers. A list of a fixed size becomes a plain list if
+        pyarrow cannot store a null for it, as in version 14.
+
+        A saved column keeps its type, also if it has only nulls, and within the rows of `group()`.
+        A new column gets `uint64`, nanoseconds or the table's type of map if its values need that.
         """
         plan = Plan(source="table")
         if isinstance(inputs, Saved):
@@ -336,6 +344,7 @@ class Cluster:
         `path` is a copy of the file, and `out` an empty folder whose files become results in
         `output`. If `inputs` is a flow, the function gets each record instead of a path. A class is
         made once for each process. `options` are those of flows, like `reuse` and `keep_going`.
+        Both arguments are a `Path`, and what the function returns is ignored.
         """
         if not isinstance(inputs, Flow):
             inputs = self._flow(inputs, {}, None, Plan(source="paths"))

@@ -5,6 +5,9 @@ fit into the last job first runs as a job that stages its records. These sides n
 
 - plain items, and cached flows even after `map`, `filter` and `flat_map`: they become branches;
 - the left side of a join, if the right side is small enough to travel with the functions.
+
+`keep_going` must know the input that each record came from. That may take a copy of the records,
+and after a large join another shuffle.
 """
 
 from __future__ import annotations

@@ -123,6 +123,10 @@ class Flow(Generic[T]):
         `arrow`, `pandas` or `numpy`; the default is `arrow` for tables, else `list`. `needs` is
         what each task reserves, like `{"gpu": 1}`. With `floats`, typed batches have floats in
         their columns of decimals.
+
+        The process of a class stays, with all that it has loaded, until its step of the job ends.
+        Batches of columns that are made from records have wide types, like `int64` for `int8`.
+        That also holds after a cache or a union, where a batch has up to 1,024 rows by default.
         """
         for name in unknown:
             raise unknown_keyword(name, ("size", "format", "needs", "floats"))
@@ -192,6 +196,12 @@ class Flow(Generic[T]):
         """Runs the flow now, and returns a flow over its records, which may be of any class.
 
         They stay on the disk or in the cluster until the script ends, or no flow needs them.
+        `options` are those of `collect`, except `key` and `reuse`. Later functions get the flow's
+        keywords, and later results get its failures and counters. `keep_going` applies to later
+        functions only if the source or `cache` had it.
+
+        `map_batches` gets Arrow batches from a cached table, also after `filter`. From other caches
+        it gets lists, unless you name a `format`.
         """
         return replace(running.cached(self, options), _has_cached_rows=self._has_typed_rows())
 
@@ -208,7 +218,13 @@ class Flow(Generic[T]):
         return self._values(sinks.Number(), options) or 0
 
     def take(self, number: int, **options: Any) -> list[T]:
-        """Returns the first records. Without a shuffle, it stops soon after it has them."""
+        """Returns the first records. Without a shuffle, it stops soon after it has them.
+
+        A job runs the functions on the first inputs only. While records are missing, further jobs
+        run more inputs. So `items(urls).map(fetch).take(2)` fetches twice. After a `filter`, it may
+        make several times as many calls as a loop, and `map_batches` always gets a whole batch.
+        Each job still reads all files, so name few of them for a quick look.
+        """
         return taken(self, _amount(number), options)
 
     def top(self, number: int, key: Callable[[T], Any] | None = None, **options: Any) -> list[T]:
@@ -236,6 +252,23 @@ class Flow(Generic[T]):
         default is the output's suffix, else text. `columns` names the fields of tuples. With
         `partition_by`, or the format `delta`, a query writes the records, as in `write_sql`. A
         Delta table also takes `merge_on`, `newest_by`, `delete_where` and `add_columns`.
+
+        In Parquet and CSV, `NaT` and `NA` of pandas are null. Dicts within a column of Parquet need
+        the same keys. If tasks write different schemas, a second job converts those files, without
+        calling your functions. If the last input with some schema is corrected or removed, `reuse`
+        runs the inputs of converted files again, so that no old column or type remains. After a
+        correction, that takes a further job, which also tries failed inputs again.
+
+        With a format, a list of `items` gives these files:
+
+        - without a function, one;
+        - after `map`, `filter` or `flat_map`, up to four for each slot, or up to 64 on a cluster of
+          fewer than 16 slots;
+        - after `map_batches`, one for each batch, and at most 1,024;
+        - with `reuse` or `keep_going`, one for each item. `items` in `result.failures` says which
+          items failed. With `reuse`, each item is also a batch of its own.
+
+        One file takes at most 8 MiB of items, and a retry repeats all of them.
         """
         table = {"partition_by": partition_by, "append": append}
         return saving.save(self, output, format, columns, table, options)
@@ -350,6 +383,16 @@ class KeyedFlow(Generic[K, T]):
         `nulls` chooses the type of integers and booleans in a group that has a null among them.
         "nullable" gives `Int64` and `boolean`. So does the default, which also warns. "nan" gives
         what `pyarrow.Table.to_pandas` does: floats with NaN, and objects with `None`.
+        That also applies within lists and structs, but not to the values of maps.
+
+        The frame's columns have these types:
+
+        - Integers are `int64`, or `uint64` if a value is 2**63 or more. Floats are `float64`.
+        - Timestamps and durations have microseconds, or nanoseconds if a value needs them.
+        - Strings are as pandas reads them, or objects that are `None` if a group has only nulls.
+
+        Several groups are converted together, so a value in another group may cause `uint64` or
+        nanoseconds.
         """
         if nulls is not None and not (isinstance(nulls, str) and nulls in ("nan", "nullable")):
             raise usage(f'nulls is "nan" or "nullable", not {nulls!r}')

@@ -2,6 +2,8 @@
 
 It cuts by records and not by bytes. So it also divides a compressed file, a Parquet file with one
 row group, and a small file whose records take long.
+
+Tasks that read pieces or whole files have no variable `mapreduce_map_input_file`.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ A generator that travels with a function would draw the same numbers in every ta
 it anew for each input, from the state that it had in the script and the name of the input. Inputs
 then differ, and a seeded script repeats. Afterwards the script's generator moves on, as a loop
 would have moved it, so the next job differs, too.
+
+That includes generators in default arguments and closures, and one that a function looks up, as in
+`generators[name]`. A `SeedSequence` keeps its seed, and spawns other children for each input.
 """
 
 from __future__ import annotations

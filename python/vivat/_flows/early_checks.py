@@ -1,6 +1,8 @@
 """Makes the checks of a call's last job before its first job runs, and guards its output.
 
 `job plan` looks at an output without a job. Where it cannot tell, the last job decides.
+That happens if this machine cannot see the output, as in a store whose secret only workers have.
+Only the last job notices other files in the folder of a new table, too.
 """
 
 from __future__ import annotations
