@@ -1,4 +1,9 @@
-"""Translates Poetry's ranges of versions for pip, and compares a range with this Python."""
+"""Translates Poetry's ranges of versions for pip, and compares a range with this Python.
+
+The comparison needs `packaging` or pip in this Python. A project that does not allow this Python is
+installed anyway, with a remark. But pip still refuses it if any project of the job tells its
+dependencies only when it is built.
+"""
 
 from __future__ import annotations
 

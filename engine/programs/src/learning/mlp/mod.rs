@@ -8,7 +8,8 @@
 //!
 //! If one map task reads a whole file, it trains that shard. If a file was cut into several splits,
 //! its rows are sent to the reduce task, which trains the shard. So the result depends on the files
-//! and not on how they were split.
+//! and not on how they were split. The rows of a table are chosen by `where` on the worker that
+//! reads the shard, again in every round.
 //!
 //! The result has the same bits for any number of workers, even if some are lost: shards are added
 //! up in the order of the files, and [`kernel`] fixes the order of everything within a shard.
