@@ -3,6 +3,10 @@
 //! A plan that needs a large [pass](Pass) ends, and reports a survey: one stage whose tasks share
 //! the pieces. The step is then planned again, and finds their reports. It lists its inputs again,
 //! too. So a report names its pieces, and counts only if all of them are still the same.
+//!
+//! Without a survey, a plan reads each file's footer, or its first 1,000 records and at most 1 MiB
+//! beyond them. It opens a Parquet file that the query skips once, if the name ends with
+//! `.parquet`.
 
 mod task;
 
