@@ -1,4 +1,4 @@
-"""The manual's tables of flags, parameters, exit codes, limits and metrics are those of the code."""
+"""The manual's generated tables and limits are those of the code."""
 
 from __future__ import annotations
 

@@ -6,7 +6,8 @@
 //! also run. All bytes come through the worker's own sources, so a query reaches only what any
 //! other job of its owner can.
 //!
-//! - `dialect/` reads the text of a query, and makes DataFusion answer as DuckDB does.
+//! - `dialect/` reads the text of a query, and makes DataFusion answer as DuckDB does. Its
+//!   `growth/` bounds the expressions that DataFusion sees.
 //! - `differences/` tells the user where a released answer still differs from DuckDB's.
 //! - `functions/` has the functions that DataFusion lacks.
 //! - `source/` turns files into tables, with one module for each format.
@@ -74,10 +75,11 @@
 //! is planned again. So does the entry that loses the last copy of a stage's input. A task that
 //! misses other blocks is handed back until their holder returns.
 //!
-//! - **Finished stages are kept**, also through a retry (`state/kept_stages.rs`). Each has a key: a
-//!   hash of all that decides its output (`stages/identity.rs`). The next plan gets the same time,
-//!   slots and memory, and masters skip the stages whose keys they know. A stage runs again if one
-//!   that runs needs its lost or deleted output. All its readers then run again, too.
+//! - **Finished stages are kept**, also through a retry (`master/core/src/state/kept_stages.rs`).
+//!   Each has a key: a hash of all that decides its output (`stages/identity.rs`). The next plan
+//!   gets the same time, slots and memory, and masters skip the stages whose keys they know. A
+//!   stage runs again if one that runs needs its lost or deleted output. All its readers then run
+//!   again, too.
 //! - **The first shortage of memory changes no key.** The remaining stages get more tasks, and
 //!   joins that can spill (`stages/spilling_join.rs`). Only further shortages lead to other stages
 //!   (`tuning.rs`).

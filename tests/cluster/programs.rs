@@ -67,7 +67,7 @@ fn every_program_has_a_job_file_a_page_and_a_word_on_each_parameter() {
             .iter()
             .any(|(_, programs)| programs.iter().any(|it| it == name));
         assert!(has_job, "no file in data/jobs has a step of {name}");
-        let heading = format!("\n## {name}\n");
+        let heading = format!("## {name}\n");
         let has_page = pages.iter().any(|(_, text)| text.contains(&heading));
         assert!(has_page, "no page in docs has a section on {name}");
         assert!(!entry.summary.is_empty(), "{name}");

@@ -1,4 +1,6 @@
-"""Runs each test over the places that VIVAT_TEST_PLACES names; docs/development/testing.md has its form.
+"""Runs each test over the places that VIVAT_TEST_PLACES names.
+
+docs/development/testing.md has the form of that variable.
 
 A test gets every place by the argument `place`, and some of them by `folder`, `local_folder`,
 `twice_mounted`, `bucket` or `team`.

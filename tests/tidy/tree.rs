@@ -17,12 +17,12 @@ pub struct SourceFile {
 pub struct Tree {
     /// The root folder.
     pub root: PathBuf,
-    /// Rust sources, protos, manifests and documents, sorted by path.
+    /// Sources, protos, manifests and documents, sorted by path.
     pub files: Vec<SourceFile>,
 }
 
 const SKIPPED_FOLDERS: [&str; 3] = ["target", "generated", "node_modules"];
-const EXTENSIONS: [&str; 4] = ["rs", "proto", "toml", "md"];
+const EXTENSIONS: [&str; 7] = ["rs", "proto", "toml", "md", "py", "yaml", "ipynb"];
 
 /// Returns the root folder of the repository.
 pub fn root() -> &'static Path {

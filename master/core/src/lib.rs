@@ -17,13 +17,12 @@
 //! - **A worker that drains hands its segments over.** The leader tells another worker to copy
 //!   them, and then proposes `MoveSegments`.
 //! - **A worker that leaves only asks** (`worker/src/departure.rs`). `apply` drains, resumes or
-//!   removes it, one worker after the other (`core/src/leaving.rs`). It does not register anew
-//!   while it asks, because the answer to its removal may have been lost. `core/src/drain.rs` says
-//!   whether it may go, as for a drain: the leader must have heard again from another holder of
-//!   each block.
-//! - **One module says what a worker is good for** (`core/src/state/reliance`): whether its copies
-//!   last, its data can be read, it may get data, it would run a task, and it counts as capacity.
-//!   The scheduler adds only preferences among the workers that it allows.
+//!   removes it, one worker after the other (`leaving.rs`). It does not register anew while it
+//!   asks, because the answer to its removal may have been lost. `drain.rs` says whether it may go,
+//!   as for a drain: the leader must have heard again from another holder of each block.
+//! - **One module says what a worker is good for** (`state/reliance`): whether its copies last, its
+//!   data can be read, it may get data, it would run a task, and it counts as capacity. The
+//!   scheduler adds only preferences among the workers that it allows.
 //! - **A retry plans again.** A job that ends without a result keeps its round. If the new plan has
 //!   the same fingerprint of the inputs, the kept round replaces the new one. Otherwise the job
 //!   begins anew.
@@ -36,8 +35,8 @@
 //! - **The demand for slots is a view** (`view/demand.rs`). The leader adds the commands that wait
 //!   for a first worker, which keep asking.
 //! - **Short jobs pass long ones.** The leader marks them (`scheduler/short_jobs.rs`), and a worker
-//!   runs one in its spare slot (`held/spare.rs`). An attempt that takes too long there is stopped,
-//!   unless its commands must not be repeated.
+//!   runs one in its spare slot (`worker/src/held/spare.rs`). An attempt that takes too long there
+//!   is stopped, unless its commands must not be repeated.
 //! - **Reduces that fetch segments hold no slot**, but count as held. The scheduler keeps room for
 //!   maps, or a lost map could never run again.
 

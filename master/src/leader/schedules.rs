@@ -10,8 +10,8 @@
 //!
 //! 1. `Put` stores the job with its placeholders, the owner's identity and the first due time. It
 //!    makes the job's uploads permanent.
-//! 2. The leader sleeps until the first time in an index (`leader/schedules.rs`). Then it asks the
-//!    masters for their clocks, and goes by the time that a majority has reached.
+//! 2. The leader sleeps until the first time in an index. Then it asks the masters for their
+//!    clocks, and goes by the time that a majority has reached.
 //! 3. It proposes `Fire` with the due time, the next one and the filled job. `apply` checks that
 //!    this time is pending and no run is active. The same command advances the schedule, and
 //!    submits the job as the owner.
@@ -25,9 +25,6 @@
 //! - **An overdue run has no job yet.** The job that holds it up sends the notification, before its
 //!   own end.
 //! - **A revoked owner and a restored backup pause schedules** in the entry that records them.
-//!
-//! A key with a request outlives a job that has succeeded: `ForgetJob` keeps one hash of both
-//! (`state/kept_keys.rs`). It expires by the cluster's age, so a clock that jumps drops none.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,9 +10,9 @@ tasks (`job_file.py`); no interpreter serves two jobs. Workers count texts for m
 (`key_counts.py`).
 
 `vivat.each` of Python is a served step without a `suffix`, so its function names the results
-(`folders.py`). The Python module uses two such steps of its own. `divide=True` first cuts files
-into pieces (`pieces.py`). If the details of a saved table show several schemas, `uniting.py`
+(`folders.py`). The Python module uses two steps per input of its own. `divide=True` first cuts
+files into pieces (`pieces.py`). If the details of a saved table show several schemas, `uniting.py`
 converts its files under `task.amend`: each new file takes over the record of the one that it
 replaces. That record keeps its own schema, so that `--reuse` can tell when a conversion is outdated
-(`results/conversion.rs`).
+(`files/src/results/conversion.rs`).
 """

@@ -7,8 +7,8 @@
 //!
 //! # The life of a detail
 //!
-//! 1. An attempt adds it to its report, whatever the outcome (`shared/src/details`). It has a kind,
-//!    a key, protobuf bytes, and a rule: how to merge, how many keys to keep, and for how long.
+//! 1. An attempt adds it to its report, whatever the outcome. It has a kind, a key, protobuf
+//!    bytes, and a rule: how to merge, how many keys to keep, and for how long.
 //! 2. The worker sends the kinds of release 0.4.0 in their old spelling, too (`shared/src/compat`).
 //!    The leader proposes what the level allows.
 //! 3. The job merges it (`state/reported.rs`). Each kind has its own bound, and an overflow is

@@ -68,7 +68,7 @@ pub fn parse(page: &str) -> Result<Vec<Block>, String> {
         if ONLY_SHOWN.contains(&language) || mark.starts_with("not-run: ") {
             continue;
         }
-        let unknown = format!("line {line}: cannot run this `{info}` block: see docs/development/testing.md");
+        let unknown = format!("line {line}: cannot run `{info}`: see docs/development/testing.md");
         let language = match language {
             "sh" => Language::Shell,
             "console" if text.starts_with("$ ") => Language::Console,

@@ -1,6 +1,7 @@
 //! The examples of the README and of `docs/` run as they stand, and print what the pages show.
 //!
-//! Every block runs unless it gives a reason why it cannot. `docs/development/testing.md` lists the marks.
+//! Every block runs unless it gives a reason why it cannot. `docs/development/testing.md` lists the
+//! marks.
 
 mod blocks;
 mod guard;

@@ -38,8 +38,12 @@ fn record(corpus: &Path) {
 /// Returns the inputs of a target, each with the path of its file.
 fn inputs(target: &Target) -> Vec<(PathBuf, Vec<u8>)> {
     let folder = corpus().join(target.name);
-    let entries = fs::read_dir(&folder)
-        .unwrap_or_else(|error| panic!("{}: {error}; see docs/development/testing.md", folder.display()));
+    let entries = fs::read_dir(&folder).unwrap_or_else(|error| {
+        panic!(
+            "{}: {error}; see docs/development/testing.md",
+            folder.display()
+        )
+    });
     let mut paths: Vec<PathBuf> = entries
         .map(|entry| entry.expect("a folder of files").path())
         .collect();
@@ -108,7 +112,11 @@ fn corpus_is_small_and_has_a_fuzz_target_for_every_folder() {
         let text = fs::read_to_string(&source).unwrap_or_default();
         assert!(text.contains(target.name), "{}", source.display());
         let first = corpus().join(target.name).join(value_name(0));
-        assert!(first.is_file(), "{}: see docs/development/testing.md", first.display());
+        assert!(
+            first.is_file(),
+            "{}: see docs/development/testing.md",
+            first.display()
+        );
         bytes += inputs(target)
             .iter()
             .map(|(_, bytes)| bytes.len() as u64)

@@ -17,7 +17,8 @@
 //!
 //! 1. The plan reads the table's columns and its ledgers, takes loaded files out of the input, and
 //!    writes a new ledger. That also keeps what the source's values have been
-//!    (`source/remembered.rs`). `task/load.rs` stops a load whose types would change earlier rows.
+//!    (`sql/src/source/remembered.rs`). `sql/src/task/load.rs` stops a load whose types would
+//!    change earlier rows.
 //! 2. Tasks write their files under their final names.
 //! 3. The commit creates the next version of the log. That has a transaction id for the job, and
 //!    one that names the ledger. If the version is taken, it tries the next, unless `conflict.rs`
@@ -32,9 +33,9 @@
 //! A vacuum (`output/delta/vacuum`) and a restore (`output/delta/restore.rs`) are jobs whose commit
 //! does all the work. Each writes a note and then looks for the other's (`intents.rs`), so that no
 //! vacuum deletes what a restore brings back. Only a vacuum deletes committed ledgers.
-//! `delta/properties.rs` respells a table's properties for the kernel. `output/delta/checkpoint.rs`
-//! drops the transaction ids of finished jobs, and takes back a commit that has landed below a
-//! cleaned log.
+//! `sql/src/delta/properties.rs` respells a table's properties for the kernel.
+//! `output/delta/checkpoint.rs` drops the transaction ids of finished jobs, and takes back a commit
+//! that has landed below a cleaned log.
 
 mod checkpoint;
 mod commit;

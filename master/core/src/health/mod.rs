@@ -13,8 +13,8 @@
 //! on; docs/health.md has what users see.
 //!
 //! - A file, key or command is missing on one worker. The attempt fails, or its plan reports an
-//!   `Absence`. The table in `state/opinions.rs` then lets another worker run the task. After the
-//!   plan, that is the planner.
+//!   `Absence`. The table in `state/opinions.rs` then lets another worker run the task. Once the
+//!   job is planned, that is the worker that has planned it.
 //! - An attempt stalls. Its worker says so in each heartbeat, and `scheduler/stalls.rs` starts a
 //!   backup or orders the worker to abandon it.
 //! - A disk fails, or a worker is cut off. The worker's checks or its peers notice that, and this

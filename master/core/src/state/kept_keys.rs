@@ -1,7 +1,8 @@
 //! The keys that have outlived their jobs (S5).
 //!
 //! Only a request that has succeeded is kept, because any other may run again. One hash covers key
-//! and request. So a key that was used for two requests protects both.
+//! and request. So a key that was used for two requests protects both. `ForgetJob` stores the hash.
+//! It expires by the cluster's age, so a clock that jumps drops none.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

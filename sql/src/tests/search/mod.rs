@@ -1,4 +1,5 @@
-//! Searches for queries whose answer depends on their plan. docs/development/query-search.md has the method.
+//! Searches for queries whose answer depends on their plan. docs/development/query-search.md has
+//! the method.
 //!
 //! A seed makes one [`Case`]. `grammar` and `draw` make its query, `runs` answers it in several
 //! ways, and `judge` compares them. A fault is shrunk, and printed with the line that repeats it.
