@@ -170,8 +170,10 @@ fn what_a_command_says_that_it_is_doing_is_shown_while_it_runs() {
     let id = cluster.submit_line(&[&args[..], &["-p", "shell=true", "-p", mapper]].concat());
     let says = |view: &JobView| view.0["statuses"][0]["status"] == "half way";
     let view = cluster.await_job(&id, "what the command says", says);
-    let of = view.0["statuses"][0]["attempt"].as_str();
-    assert!(of.is_some_and(|it| it.ends_with("map-0.1")), "{}", view.0);
+    // It may be the second attempt: a worker hands back one that it has not started.
+    let attempt = view.0["statuses"][0]["attempt"].as_str();
+    let attempt = attempt.expect("a status names its attempt");
+    assert!(attempt.contains(".map-0."), "{}", view.0);
     let shown = cluster.vivat(&["job", "show", &id]);
     assert!(
         text(&shown).contains(": half way\n"),
@@ -179,7 +181,8 @@ fn what_a_command_says_that_it_is_doing_is_shown_while_it_runs() {
         describe(&shown)
     );
     let logs = cluster.vivat(&["job", "logs", &id, "--task", "map-0"]);
-    for words in ["map-0.1 on worker-", ", running <==\nit says: half way\n"] {
+    let heading = format!("{attempt} on worker-");
+    for words in [heading.as_str(), ", running <==\nit says: half way\n"] {
         assert!(text(&logs).contains(words), "{}", describe(&logs));
     }
     cluster.run(&["job", "cancel", &id]);
@@ -187,7 +190,9 @@ fn what_a_command_says_that_it_is_doing_is_shown_while_it_runs() {
         view.state() == "cancelled" && view.0["statuses"] == serde_json::json!([])
     });
     let entries = parse(&cluster.vivat(&["job", "logs", &id, "-o", "json"]));
-    assert_eq!(entries[0]["state"], "killed", "{entries}");
+    let listed = entries.as_array().expect("the logs are a list");
+    let entry = listed.iter().find(|entry| entry["attempt"] == attempt);
+    assert!(entry.is_some_and(|it| it["state"] == "killed"), "{entries}");
 }
 
 #[test]

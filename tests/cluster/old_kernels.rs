@@ -18,15 +18,18 @@ const AFTER_5_14: Range<i64> = 444..512;
 fn without(calls: impl Iterator<Item = i64>, test: impl FnOnce() + Send + 'static) {
     let rules = calls.map(|call| (call, Vec::new())).collect();
     let answer = SeccompAction::Errno(libc::ENOSYS.unsigned_abs());
-    let processor = std::env::consts::ARCH.try_into().unwrap();
-    let filter = SeccompFilter::new(rules, SeccompAction::Allow, answer, processor).unwrap();
-    let program = BpfProgram::try_from(filter).unwrap();
+    let processor = std::env::consts::ARCH
+        .try_into()
+        .expect("seccompiler knows this processor");
+    let filter = SeccompFilter::new(rules, SeccompAction::Allow, answer, processor)
+        .expect("the actions differ");
+    let program = BpfProgram::try_from(filter).expect("the filter is short");
     // A thread cannot get rid of its filter.
     let filtered = std::thread::spawn(move || {
-        apply_filter(&program).unwrap();
+        apply_filter(&program).expect("the kernel has seccomp");
         test();
     });
-    filtered.join().unwrap();
+    filtered.join().expect("the test passes");
 }
 
 fn jobs_run_and_the_sandbox_says_what_it_lacks() {
@@ -46,7 +49,8 @@ fn jobs_run_and_the_sandbox_says_what_it_lacks() {
         "each in.csv --output counts --stdout n -- grep -c . {}",
         0,
     );
-    assert_eq!(std::fs::read(cluster.path("counts/n")).unwrap(), b"3\n");
+    let counted = std::fs::read(cluster.path("counts/n")).expect("the job has written it");
+    assert_eq!(counted, b"3\n");
 
     cluster.kill_worker(0);
     cluster.restart_worker_with(0, &["--sandbox=require"]);
