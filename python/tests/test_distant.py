@@ -15,6 +15,7 @@ import pyarrow
 import pytest
 from distant_store import Answer, DistantStore, error
 from pyarrow import parquet
+from slow_cases import slow
 
 from vivat._client.command import binary
 
@@ -219,7 +220,7 @@ DELTA = [*ROWS, "--parts-format=delta", "--append"]
     "line",
     [
         DELTA,
-        [*ROWS, "--partition-by=odd"],
+        slow([*ROWS, "--partition-by=odd"]),
         ["each", "s3://b/csv/0[01]*", "--", "cp", "{}", "{out}"],
     ],
 )

@@ -6,11 +6,10 @@ of the replay. VIVAT_SEEDS and VIVAT_FIRST_SEED choose the seeds, and `pytest -s
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
@@ -22,12 +21,15 @@ import pyarrow as pa
 import pytest
 from deltalake import DeltaTable, QueryBuilder, write_deltalake
 from feeds import Change, Feed
-from lake_model import DEADLINE_SECONDS, FIRST_SEED, INTO_LAKE
+from lake_model import DEADLINE_SECONDS, INTO_LAKE
+from slow_cases import search_runs
 
 from vivat._client.command import binary
 
-# Together they have every ingredient. The last four have found faults.
-GATE_SEEDS = [1, 3, 5, 7, 14, 38, 81, 106, 121, 188, 327, 129, 275, 365, 700110]
+# These have found faults.
+GATE_SEEDS = [129, 275, 365, 700110]
+# Together they have every ingredient.
+COVERING_SEEDS = [*GATE_SEEDS, 1, 3, 5, 7, 14, 38, 81, 106, 121, 188, 327]
 REFUSALS_MAX = 5
 SHRINKING_TRIES_MAX = 60
 REMARKS = ["joined-keys", "null-lines", "text-key", "text-order"]
@@ -273,15 +275,8 @@ def shrink(feed: Feed, found: tuple[Fault, list[str]]) -> str:
     return "\n".join([*found[1], str(found[0])])
 
 
-def seeds_of_tests() -> list[list[int]]:
-    if "VIVAT_SEEDS" not in os.environ:
-        return [[seed] for seed in GATE_SEEDS]
-    seeds = range(FIRST_SEED, FIRST_SEED + int(os.environ["VIVAT_SEEDS"]))
-    return [list(seeds)]
-
-
-@pytest.mark.parametrize("seeds", seeds_of_tests(), ids=lambda seeds: str(seeds[0]))
-def test_table_has_the_rows_of_a_replay_of_the_texts(seeds: list[int]) -> None:
+@pytest.mark.parametrize("seeds", search_runs(GATE_SEEDS, COVERING_SEEDS))
+def test_table_has_the_rows_of_a_replay_of_the_texts(seeds: Sequence[int]) -> None:
     counts: Counter[str] = Counter()
     for seed in seeds:
         feed = feeds.draw(seed)
@@ -294,6 +289,6 @@ def test_table_has_the_rows_of_a_replay_of_the_texts(seeds: list[int]) -> None:
         assert [name for name in [*OUTCOMES, *feeds.all_ingredients()] if not counts[name]] == []
 
 
-def test_seeds_of_the_gate_have_every_ingredient() -> None:
-    met = set().union(*(feeds.draw(seed).ingredients() for seed in GATE_SEEDS))
+def test_covering_seeds_have_every_ingredient() -> None:
+    met = set().union(*(feeds.draw(seed).ingredients() for seed in COVERING_SEEDS))
     assert met == feeds.all_ingredients()

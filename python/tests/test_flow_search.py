@@ -18,7 +18,6 @@ from typing import Any
 
 import pytest
 import random_flows
-from lake_model import FIRST_SEED
 from random_flows import (
     COLUMNS,
     SINKS,
@@ -30,11 +29,13 @@ from random_flows import (
     in_plain_python,
     with_vivat,
 )
+from slow_cases import search_runs
 
 import vivat
 
+GATE_SEEDS = [5, 88, 1326]
 # Together they have every source, column, step and sink.
-GATE_SEEDS = [5, 6, 36, 56, 74, 88, 161, 265, 344, 641, 796, 1032, 1326]
+COVERING_SEEDS = [*GATE_SEEDS, 6, 36, 56, 74, 161, 265, 344, 641, 796, 1032]
 LONG_RUN_SEEDS = 2000
 # The methods that a step or a sink has under another name.
 COVERED = {"key_by", "save"}
@@ -97,9 +98,8 @@ def ingredients(case: Case) -> list[str]:
     return [case.source, *case.columns, *case.steps, case.sink, place]
 
 
-def test_flow_gives_what_plain_python_gives(cluster: vivat.Cluster) -> None:
-    count = int(os.environ.get("VIVAT_SEEDS", "0"))
-    seeds = range(FIRST_SEED, FIRST_SEED + count) if count else GATE_SEEDS
+@pytest.mark.parametrize("seeds", search_runs(GATE_SEEDS, COVERING_SEEDS))
+def test_flow_gives_what_plain_python_gives(cluster: vivat.Cluster, seeds: Sequence[int]) -> None:
     counts: Counter[str] = Counter()
     pairs: set[tuple[str, str]] = set()
     faults = []
@@ -113,12 +113,12 @@ def test_flow_gives_what_plain_python_gives(cluster: vivat.Cluster) -> None:
     print(*(f"{number:6} {name}" for name, number in sorted(counts.items())), sep="\n")
     if faults:
         pytest.fail("\n\n".join([f"{len(faults)} seeds fail", *faults[:20]]), pytrace=False)
-    if count >= LONG_RUN_SEEDS:
+    if len(seeds) >= LONG_RUN_SEEDS:
         assert set(product(STEPS, SOURCES + SINKS)) - pairs == set()
 
 
-def test_seeds_of_the_gate_have_every_ingredient_and_every_method() -> None:
-    met = {name for seed in GATE_SEEDS for name in ingredients(draw(seed))}
+def test_covering_seeds_have_every_ingredient_and_every_method() -> None:
+    met = {name for seed in COVERING_SEEDS for name in ingredients(draw(seed))}
     assert met == {*SOURCES, *COLUMNS, *STEPS, *SINKS, "cluster", "no cluster"}
     methods = {name for name in [*vars(vivat.Flow), *vars(vivat.KeyedFlow)] if name[0] != "_"}
     assert methods <= {name.split()[0] for name in met} | COVERED

@@ -86,7 +86,7 @@ def test_random_flow_equals_a_loop_and_reads_back_equal(seed: int) -> None:
     assert [dict(zip(read.columns, values)) for values in read.fetchall()] == rows
 
 
-@pytest.mark.parametrize("place", ["out", "vivat://one-schema"])
+@pytest.mark.parametrize("place", ["out", slow("vivat://one-schema")])
 def test_one_schema_costs_no_second_call_also_after_reuse(
     cluster: vivat.Cluster, place: str
 ) -> None:

@@ -10,20 +10,23 @@ import re
 import subprocess
 import sys
 from collections import Counter
+from collections.abc import Sequence
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
 
 import pytest
-from lake_model import DEADLINE_SECONDS, FIRST_SEED
+from lake_model import DEADLINE_SECONDS
 from random_requirements import OF_BOTH, OF_PIP, OF_UV, UV_FORMS, PipFiles, UvFiles
+from slow_cases import search_runs
 from uv import find_uv_bin
 
 import vivat
 from vivat._requirements import requirements
 
+GATE_SEEDS = [7, 9]
 # Together they have every ingredient and form.
-GATE_SEEDS = [7, 9, 17, 19, 23, 25, 54]
+COVERING_SEEDS = [*GATE_SEEDS, 17, 19, 23, 25, 54]
 LONG_RUN_SEEDS = 300
 
 
@@ -127,17 +130,18 @@ def search(seed: int, counts: Counter[str], patch: pytest.MonkeyPatch) -> str:
     return f"{fault}\nwith {sorted(ingredients)}\nagain: {again}"
 
 
-def test_worker_installs_what_pip_and_uv_install(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("seeds", search_runs(GATE_SEEDS, COVERING_SEEDS))
+def test_worker_installs_what_pip_and_uv_install(
+    monkeypatch: pytest.MonkeyPatch, seeds: Sequence[int]
+) -> None:
     settings = {"PIP_NO_INDEX": "1", "UV_OFFLINE": "1", "UV_NO_CACHE": "1"}
     for name, value in {**settings, "UV_PYTHON": sys.executable}.items():
         monkeypatch.setenv(name, value)
-    count = int(os.environ.get("VIVAT_SEEDS", "0"))
-    seeds = range(FIRST_SEED, FIRST_SEED + count) if count else GATE_SEEDS
     counts: Counter[str] = Counter()
     faults = [fault for seed in seeds if (fault := search(seed, counts, monkeypatch))]
     print(*(f"{number:6} {name}" for name, number in sorted(counts.items())), sep="\n")
     if faults:
         pytest.fail("\n\n".join([f"{len(faults)} seeds fail", *faults[:3]]), pytrace=False)
-    if not count or count >= LONG_RUN_SEEDS:
+    if seeds == COVERING_SEEDS or len(seeds) >= LONG_RUN_SEEDS:
         wanted = [*OF_BOTH, *OF_PIP, *OF_UV, *UV_FORMS]
         assert [name for name in wanted if not counts[name]] == []

@@ -82,7 +82,8 @@ def test_text_has_the_whole_value_or_is_refused() -> None:
 
 
 @pytest.mark.parametrize(
-    ("suffix", "begin"), [("parquet", b"PAR1"), ("jsonl.zst", b"\x28\xb5"), ("csv.gz", b"\x1f\x8b")]
+    ("suffix", "begin"),
+    [("parquet", b"PAR1"), slow("jsonl.zst", b"\x28\xb5"), ("csv.gz", b"\x1f\x8b")],
 )
 def test_the_suffix_chooses_the_format(tmp_path: Path, suffix: str, begin: bytes) -> None:
     (tmp_path / "notes.txt").write_bytes(b"\xef\xbb\xbfa\r\nb")

@@ -18,6 +18,7 @@ import pytest
 from deltalake import DeltaTable, QueryBuilder, write_deltalake
 from distant_store import DistantStore
 from pyarrow import parquet
+from slow_cases import slow
 
 import vivat
 
@@ -276,7 +277,7 @@ def test_mode_of_other_writers_names_our_keywords() -> None:
     assert "append=True" not in str(refusal.value)
 
 
-@pytest.mark.parametrize("is_in_cluster", [False, True])
+@pytest.mark.parametrize("is_in_cluster", [slow(False), True])
 def test_flow_without_records_appends_nothing(cluster: vivat.Cluster, is_in_cluster: bool) -> None:
     write(pa.table({"n": [1]}))
     items = cluster.items if is_in_cluster else vivat.items

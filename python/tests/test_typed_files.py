@@ -11,6 +11,7 @@ import polars
 import pyarrow as pa
 import pytest
 from pyarrow import orc
+from slow_cases import slow
 from typed_files import FORMATS, lines, refusal, result, write
 
 NOON = datetime(2024, 1, 1, 12)
@@ -74,7 +75,7 @@ def test_types_widen_without_loss_at_every_depth(format: str) -> None:
         assert found[f"m{number}"] == [[("k", value)] for value in both]
 
 
-@pytest.mark.parametrize("format", FORMATS[:2])
+@pytest.mark.parametrize("format", [FORMATS[0], slow(FORMATS[1])])
 @pytest.mark.parametrize("pair", REFUSED)
 def test_refusal_names_the_field_and_both_files(pair: tuple[Any, Any], format: str) -> None:
     for side, value in enumerate(pair):
