@@ -51,7 +51,9 @@ def random_rows(dice: random.Random) -> list[dict[str, Any]]:
     return [{name: makers[name]() for name in names} for _ in range(dice.randint(1, 4))]
 
 
-@pytest.mark.parametrize("seed", [1, *map(slow, (0, 2, 3, 4, 5, 6, 7))])
+# The gate has the search over flows in its place.
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(8))
 def test_random_flow_equals_a_loop_and_reads_back_equal(seed: int) -> None:
     def dated(row: Any) -> Any:
         return {**row, "day": date(2026, 1, 1 + row["key"]) if row["key"] else None}

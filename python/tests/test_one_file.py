@@ -12,6 +12,7 @@ import duckdb
 import pyarrow
 import pytest
 from pyarrow import parquet
+from slow_cases import slow
 
 from vivat._client.command import binary
 
@@ -42,7 +43,7 @@ def encoders(name: str, *words: str) -> int:
     return int(job["stages"][-1]["tasks"])
 
 
-@pytest.mark.parametrize("format", ["parquet", "csv"])
+@pytest.mark.parametrize("format", ["parquet", slow("csv")])
 @pytest.mark.parametrize(
     "words",
     [

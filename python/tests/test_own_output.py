@@ -6,11 +6,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from slow_cases import slow
 
 import vivat
 
 
-@pytest.mark.parametrize("options", [{"divide": True}, {"partition_by": "line"}])
+@pytest.mark.parametrize("options", [{"divide": True}, slow({"partition_by": "line"})])
 def test_first_of_two_jobs_skips_the_output_of_the_second(
     tmp_path: Path, options: dict[str, Any]
 ) -> None:
