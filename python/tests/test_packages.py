@@ -264,6 +264,12 @@ def test_name_chooses_an_extra_and_a_group_but_a_reference_only_one() -> None:
     assert [held(f"pyproject.toml[{name}]") for name in "xyz"] == [["a", "b"], ["a"], ["b"]]
 
 
+def test_included_group_lacks_the_old_dev_list_of_uv() -> None:
+    groups = 'dependency-groups = { dev = ["a"], all = [{ include-group = "dev" }] }\n'
+    write({"pyproject.toml": groups + 'tool.uv.dev-dependencies = ["b"]\n'})
+    assert [held(f"pyproject.toml[{name}]") for name in ("dev", "all")] == [["a", "b"], ["a"]]
+
+
 @pytest.mark.parametrize(
     "marker",
     [

@@ -34,6 +34,8 @@ from vivat.errors import usage
 # A list of dependencies is known by its kind and its name. An extra and a group may share a name.
 _Key = tuple[str, str]
 _EXTRA, _GROUP = "extra", "group"
+# uv adds its `dev-dependencies` where the user chooses the group `dev`, but not to an include.
+_UV_DEV = "dev-dependencies"
 _MAIN = ("", "")
 # The settings that may name files for a build.
 _BUILD_TABLES = (
@@ -134,7 +136,7 @@ class Pyproject:
         """Yields each dependency with its source, like `{"path": ...}`, which may be empty."""
         if choice.has_groups:
             check_extras(self.file, choice.names, self.names())
-            first = [(kind, name) for name in choice.names for kind in (_EXTRA, _GROUP)]
+            first = [(kind, name) for name in choice.names for kind in (_EXTRA, _GROUP, _UV_DEV)]
         else:
             first = [self._key(_EXTRA, name) for name in choice.names]
         waiting = [(key, frozenset[str]()) for key in (_MAIN, *first)]
@@ -177,6 +179,8 @@ class Pyproject:
 
         for name, lines in self._groups():
             lists.setdefault((_GROUP, name), []).extend(lines)
+        if _UV_DEV in (uv := table_at(self.tables, "tool.uv")):
+            lists[_UV_DEV, "dev"] = self._lines(uv[_UV_DEV])
         return lists
 
     def _groups(self) -> Iterator[tuple[str, Iterable[tuple[str, Table]]]]:
@@ -197,8 +201,6 @@ class Pyproject:
             yield name, self._lines(included)
         if "dev-dependencies" in self._poetry:
             yield "dev", poetry_lines(self._poetry["dev-dependencies"])
-        if "dev-dependencies" in (uv := table_at(self.tables, "tool.uv")):
-            yield "dev", self._lines(uv["dev-dependencies"])
 
     def _lines(self, entries: Any) -> list[tuple[str, Table]]:
         own = self.name or "self"
