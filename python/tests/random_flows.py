@@ -25,6 +25,7 @@ import pyarrow.parquet as pq
 from flow_functions import Row, rank, shown
 
 import vivat
+from vivat import randomness
 
 Flow = vivat.Flow[Any]
 NOON = datetime(2026, 3, 29, 12, 0, 0, 123456)
@@ -253,7 +254,9 @@ def with_vivat(case: Case, cluster: vivat.Cluster) -> dict[str, Any]:
     table, others = make_tables(case)
     with TemporaryDirectory() as folder, warnings.catch_warnings():
         warnings.simplefilter("ignore", vivat.Remark)
+        # A case draws as a new script does. Jobs that earlier cases have submitted would count.
         random.seed(case.seed)
+        randomness._numbers.clear()
         try:
             flow = source_of(cluster, case.source, table, Path(folder, "in"))
             other = cluster.table(others) if case.seed % 2 else cluster.items(others.to_pylist())
