@@ -17,12 +17,12 @@ from typing import NamedTuple
 
 import pyarrow as pa
 from deltalake import DeltaTable, QueryBuilder
+from seeds import CHOSEN_SEEDS, FIRST_SEED
 from waiting import wait_until
 
 from vivat._client.command import binary
 
-FIRST_SEED = int(os.environ.get("VIVAT_FIRST_SEED", "0"))
-SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("VIVAT_SEEDS", "1")))
+SEEDS = CHOSEN_SEEDS or [FIRST_SEED]
 DEADLINE_SECONDS = 120
 CONFLICT = 4
 # Longer than Delta keeps files and its log.

@@ -22,7 +22,7 @@ import pytest
 from deltalake import DeltaTable, QueryBuilder, write_deltalake
 from feeds import Change, Feed
 from lake_model import DEADLINE_SECONDS, INTO_LAKE
-from slow_cases import search_runs
+from seeds import search_runs
 
 from vivat._client.command import binary
 

@@ -29,7 +29,7 @@ from random_flows import (
     in_plain_python,
     with_vivat,
 )
-from slow_cases import search_runs
+from seeds import search_runs
 
 import vivat
 

@@ -18,7 +18,7 @@ from tempfile import TemporaryDirectory
 import pytest
 from lake_model import DEADLINE_SECONDS
 from random_requirements import OF_BOTH, OF_PIP, OF_UV, UV_FORMS, PipFiles, UvFiles
-from slow_cases import search_runs
+from seeds import search_runs
 from uv import find_uv_bin
 
 import vivat

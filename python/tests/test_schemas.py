@@ -6,7 +6,6 @@ Most tests run a flow's tasks in this process, with a reducer for each key.
 from __future__ import annotations
 
 import io
-import os
 from collections import Counter
 from dataclasses import replace
 from datetime import date, datetime, time, timedelta, timezone
@@ -25,6 +24,8 @@ import pyarrow as pa
 import pytest
 from pyarrow import parquet
 from random_tables import EDGES, random_table
+from seeds import CHOSEN_SEEDS, FIRST_SEED
+from slow_cases import slow
 
 import vivat
 from vivat import combining, counters, groups, joining, randomness, sinks
@@ -36,9 +37,7 @@ from vivat.flow import Flow
 from vivat.plan import Plan
 from vivat.shuffles import chunks_of
 
-FIRST_SEED = int(os.environ.get("VIVAT_FIRST_SEED", "0"))
-LATER_SEEDS = range(FIRST_SEED + 1, FIRST_SEED + int(os.environ.get("VIVAT_SEEDS", "1")))
-SEEDS = [FIRST_SEED, *(pytest.param(seed, marks=pytest.mark.slow) for seed in LATER_SEEDS)]
+SEEDS = [FIRST_SEED, *map(slow, CHOSEN_SEEDS[1:])]
 ROWS = Flow[Any](vivat.Cluster(), (), {}, Plan(source="table"))
 
 

@@ -25,8 +25,9 @@ from typing import NamedTuple
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-from lake_model import DEADLINE_SECONDS, FIRST_SEED
+from lake_model import DEADLINE_SECONDS
 from random_server import OF_ALL, OF_THE_WEB, Server, draw_habits
+from seeds import CHOSEN_SEEDS
 
 from vivat._client.command import binary
 
@@ -160,8 +161,7 @@ def search(seed: int) -> tuple[Counter[str], str | None]:
 
 
 def test_job_reads_the_right_bytes_or_names_the_cause() -> None:
-    count = int(os.environ.get("VIVAT_SEEDS", "0"))
-    seeds = range(FIRST_SEED, FIRST_SEED + count) if count else GATE_SEEDS
+    seeds = CHOSEN_SEEDS or GATE_SEEDS
     counts: Counter[str] = Counter()
     faults = []
     with ThreadPoolExecutor(JOBS_AT_ONCE) as pool:
@@ -171,7 +171,7 @@ def test_job_reads_the_right_bytes_or_names_the_cause() -> None:
     print(*(f"{number:6} {name}" for name, number in sorted(counts.items())), sep="\n")
     if faults:
         pytest.fail("\n\n".join([f"{len(faults)} seeds fail", *faults[:3]]), pytrace=False)
-    if count >= LONG_RUN_SEEDS:
+    if len(seeds) >= LONG_RUN_SEEDS:
         wanted = [*OF_ALL, *OF_THE_WEB, *READERS, "store", "web", "outcome: failed"]
         assert [name for name in wanted if not counts[name]] == []
 
