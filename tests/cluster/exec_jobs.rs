@@ -192,7 +192,8 @@ fn what_a_command_says_that_it_is_doing_is_shown_while_it_runs() {
     let entries = parse(&cluster.vivat(&["job", "logs", &id, "-o", "json"]));
     let listed = entries.as_array().expect("the logs are a list");
     let entry = listed.iter().find(|entry| entry["attempt"] == attempt);
-    assert!(entry.is_some_and(|it| it["state"] == "killed"), "{entries}");
+    let entry = entry.expect("the logs list the attempt");
+    assert_eq!(entry["state"], "killed", "{entries}");
 }
 
 #[test]
