@@ -2,8 +2,9 @@
 //! worker outside its hours takes no task, but plans count its slots.
 //!
 //! - **Cost** is the processor time of the wide plan, divided by that of the narrow one.
-//! - **Speed-up** is the processor time of the narrow plan, divided by the longest tasks of the
-//!   wide plan's stages, added up. It estimates what 256 slots could gain over one.
+//! - **Speed-up** is the processor time of the narrow plan, divided by the wide plan's path: the
+//!   longest chain of stages that need each other, each with the time of its longest task. It
+//!   estimates what 256 slots could gain over one.
 
 use crate::figures::{Seconds, listed, medians, print_ratios, ratio_goal};
 use crate::harness::{Cluster, Extras, Shape};
@@ -19,7 +20,7 @@ pub struct Side {
     pub cluster: Cluster,
     /// For each run, the processor time of each job.
     cpu: Vec<Seconds>,
-    /// The same for the sum of its stages' longest tasks.
+    /// The same for its path.
     path: Vec<Seconds>,
 }
 
@@ -61,7 +62,7 @@ impl Side {
         result
     }
 
-    /// Notes the milliseconds of the longest tasks of a job's stages, added up.
+    /// Notes the milliseconds of a job's path.
     pub fn note_path(&mut self, run: usize, job: &str, path_ms: u64) {
         self.path[run].insert(job.to_owned(), path_ms.max(1) as f64 / 1e3);
     }

@@ -60,9 +60,9 @@
 //!   it (`stages/skew.rs`), and fewer of them work if a broadcast has turned out large. A join
 //!   builds its hash table from the side that has turned out smaller (`stages/build_side.rs`).
 //!
-//! A task adapts some operators to its own rows, which `explain` does not show. A scan tries its
-//! conditions on its first rows, and may then skip the others (`source/parquet/probe.rs`). A
-//! partial aggregate over short keys has a hash table of ours (`stages/combiner`). A final one
+//! A task adapts some operators to its own rows, which `explain` does not show. A scan of Parquet
+//! tests its conditions first, as long as they drop enough rows (`source/parquet/flat`). A
+//! partial aggregate over simple keys has a hash table of ours (`stages/combiner`). A final one
 //! reads a few partitions at a time, so that its table stays small (`stages/turns.rs`).
 //!
 //! Without a cluster, all slots write the parts of a result that is one file (`Parts::Joined`). The
@@ -117,6 +117,7 @@
 //! a rival is planned again.
 
 mod as_written;
+mod bits;
 mod choices;
 mod delta;
 mod dialect;

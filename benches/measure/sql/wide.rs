@@ -1,5 +1,6 @@
 //! Runs each query as it is planned for two slots and for 256, and beside Spark.
 
+use std::collections::BTreeMap;
 use std::fs;
 
 use serde_json::Value;
@@ -50,8 +51,7 @@ fn ask(bench: &Bench, side: &mut Side, run: usize, query: &str) -> u64 {
         bench.ask(side.name, Some(&side.cluster), &line)
     });
     let stages = job.0["stages"].as_array().expect("a query has stages");
-    let longest = stages.iter().map(|stage| figure(stage, "longest_task_ms"));
-    side.note_path(run, query, longest.sum());
+    side.note_path(run, query, path_ms(stages));
     // A result in parts is too large to be compared, and only its rows are counted.
     let result = format!("{}/{query}.parquet", side.name);
     let _is_a_file = fs::remove_dir_all(bench.answers.path().join(result));
@@ -63,6 +63,23 @@ fn ask(bench: &Bench, side: &mut Side, run: usize, query: &str) -> u64 {
         println!("  with a cold cache, the tasks would read {cold_kib} KiB of stored keys");
     }
     stages.last().map_or(0, |stage| figure(stage, "rows"))
+}
+
+/// Returns the longest chain of stages that read each other. A stage that reads none follows all
+/// surveys and earlier plans.
+fn path_ms(stages: &[Value]) -> u64 {
+    let plans = stages.chunk_by(|one, next| figure(one, "number") < figure(next, "number"));
+    let of_plan = |plan: &[Value]| {
+        let mut ends_ms = BTreeMap::new();
+        for stage in plan {
+            let reads = stage["reads"].as_array().into_iter().flatten();
+            let inputs_ms = reads.filter_map(|read| ends_ms.get(&read.as_u64()?).copied());
+            let end_ms = inputs_ms.max().unwrap_or(0) + figure(stage, "longest_task_ms");
+            ends_ms.insert(figure(stage, "number"), end_ms);
+        }
+        ends_ms.into_values().max().unwrap_or(0)
+    };
+    plans.map(of_plan).sum()
 }
 
 /// Returns how much of the stored sets of keys the tasks would read, if each had a new process.
@@ -100,7 +117,9 @@ fn print_stage(stage: &Value) {
     let [fetched, written] = ["fetched_bytes", "bytes"].map(|name| figure(stage, name) >> 10);
     println!(
         "  {tasks:>4} tasks {cpu_ms:>6} ms, median {median_ms:>5}, longest {longest_ms:>5}; \
-         fetched {fetched:>7} KiB in {requests:>4} requests, wrote {written:>7} KiB; {}",
+         fetched {fetched:>7} KiB in {requests:>4} requests, wrote {written:>7} KiB; \
+         after {}: {}",
+        stage["reads"],
         stage["operators"][0].as_str().unwrap_or_default()
     );
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use vivat_shared::details::{Inputs, StageReads, SurveyOutline};
+use vivat_shared::details::{EarlyStageTasks, Inputs, StageReads, SurveyOutline};
 use vivat_shared::shown::thousands;
 use vivat_shared::stage::{PROGRAMS, metrics};
 use vivat_shared::view::{JobState, JobView, RoundView, TaskCounts};
@@ -20,7 +20,7 @@ const SKEWED_MS: u64 = 1_000;
 #[serde(rename_all = "lowercase")]
 #[display(rename_all = "lowercase")]
 pub enum StageState {
-    /// Earlier stages run first.
+    /// It waits for the stages that it reads, or for slots.
     #[default]
     Waiting,
     /// Its tasks run, or wait for slots.
@@ -29,7 +29,7 @@ pub enum StageState {
     Succeeded,
     /// The job has failed in it.
     Failed,
-    /// The job was cancelled in it.
+    /// The job was cancelled in it, or has failed in a stage beside it.
     Cancelled,
     /// The job has ended before it.
     Skipped,
@@ -99,14 +99,21 @@ impl Stage {
         self.longest_task_ms = count(round, metrics::LONGEST_TASK_MS);
     }
 
-    /// Makes it the stage that a job is in, or has ended in.
-    fn make_current(&mut self, job: &JobView) {
-        self.state = match job.state {
+    /// Returns its state, if its job is in it or has ended in it.
+    fn open_state(&self, job: &JobView) -> StageState {
+        let failed = job.failure.as_ref().and_then(|failure| failure.attempt);
+        let failed_round = failed.map_or(job.round, |attempt| attempt.task.round.round);
+        match job.state {
             JobState::Queued | JobState::Running => StageState::Running,
             JobState::Succeeded => StageState::Succeeded,
-            JobState::Failed => StageState::Failed,
-            JobState::Cancelled => StageState::Cancelled,
-        };
+            JobState::Failed if failed_round == self.round => StageState::Failed,
+            JobState::Failed | JobState::Cancelled => StageState::Cancelled,
+        }
+    }
+
+    /// Makes it the first stage that a job is in, or has ended in.
+    fn make_current(&mut self, job: &JobView) {
+        self.state = self.open_state(job);
         (self.tasks, self.tasks_done) = (job.reduce.total.into(), job.reduce.completed.into());
         self.rows_read = running(job).map(|stage| stage.rows_read);
     }
@@ -260,7 +267,7 @@ fn all(job: &JobView) -> Vec<Stage> {
     stages.into_values().collect()
 }
 
-/// Adds what workers have told about the stages.
+/// Adds what workers and masters have told about the stages.
 fn add_details<'s>(job: &JobView, stages: impl Iterator<Item = &'s mut Stage>) {
     let mut by_key: BTreeMap<String, &mut Stage> = stages
         .map(|stage| (StageReads::stage_key(stage.step, stage.round), stage))
@@ -268,6 +275,12 @@ fn add_details<'s>(job: &JobView, stages: impl Iterator<Item = &'s mut Stage>) {
     for reads in job.details.all::<StageReads>() {
         if let Some(stage) = by_key.get_mut(&reads.stage) {
             (stage.fetched_bytes, stage.requests) = (Some(reads.bytes), Some(reads.requests));
+        }
+    }
+    for early in job.details.all::<EarlyStageTasks>() {
+        if let Some(stage) = by_key.get_mut(&early.stage) {
+            stage.state = stage.open_state(job);
+            (stage.tasks, stage.tasks_done) = (early.total.into(), early.completed.into());
         }
     }
     for outline in job.details.all::<SurveyOutline>() {
@@ -300,21 +313,33 @@ pub(crate) fn lasting_rounds(job: &JobView) -> BTreeSet<(u16, u64)> {
 
 /// Returns the reduces of the current round, or the tasks of all stages of its step so far.
 pub fn tasks(job: &JobView) -> TaskCounts {
-    let earlier: u64 = all(job)
+    let finished: u64 = all(job)
         .iter()
         .filter(|stage| {
             stage.step == job.step
-                && stage.round < job.round
+                && stage.round != job.round
                 && stage.state == StageState::Succeeded
         })
         .map(|stage| stage.tasks)
         .sum();
-    let earlier = u32::try_from(earlier).unwrap_or(0);
-    TaskCounts {
-        total: job.reduce.total + earlier,
-        completed: job.reduce.completed + earlier,
+    let finished = u32::try_from(finished).unwrap_or(0);
+    let mut sum = TaskCounts {
+        total: job.reduce.total + finished,
+        completed: job.reduce.completed + finished,
         ..job.reduce
+    };
+    for early in job.details.all::<EarlyStageTasks>() {
+        let running = if job.state.is_final() {
+            0
+        } else {
+            early.running
+        };
+        sum.total += early.total;
+        sum.idle += early.total.saturating_sub(running + early.completed);
+        sum.running += running;
+        sum.completed += early.completed;
     }
+    sum
 }
 
 /// The stage of a query that runs.

@@ -338,13 +338,11 @@ impl BlockCounter<'_> {
             }
         }
         for job in state.jobs() {
-            let running = job.active().and_then(|active| active.output.as_ref());
+            let running = job.active().into_iter().flat_map(Active::round_outputs);
+            let running = running.map(|output| (output, Keeper::UserOrRunningJob));
             let kept = job.kept_tasks().and_then(|kept| kept.output.as_ref());
-            for (output, keeper) in [(running, Keeper::UserOrRunningJob), (kept, Keeper::Retry)] {
-                for block in output
-                    .iter()
-                    .flat_map(|output| output.parts.values().flatten())
-                {
+            for (output, keeper) in running.chain(kept.map(|output| (output, Keeper::Retry))) {
+                for block in output.parts.values().flatten() {
                     self.add(&block.workers, keeper);
                 }
             }

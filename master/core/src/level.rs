@@ -61,6 +61,7 @@
 //! | 6 | 0.7.0 | an overruled worker that does a task which kept moving is trusted again |
 //! | 6 | 0.7.0 | a schedule remembers its gaps and stores, and a repeat appends nothing twice |
 //! | 6 | 0.7.0 | a schedule that stops notifies; a new one has another syntax |
+//! | 6 | 0.7.0 | a stage of a query may begin before its turn |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

@@ -133,6 +133,10 @@ pub const NOTICE_PAUSE_MAX_MS: u64 = 60_000;
 pub const RESUMABLE_MAX: usize = 64;
 /// Surveys of one step. Inputs that keep changing would otherwise be surveyed for ever.
 pub const SURVEYS_MAX: u32 = 8;
+/// Stages of one query that run before their turn.
+pub const EARLY_STAGES_MAX: usize = 32;
+/// A further stage of a query begins while fewer tasks than this are left for each slot.
+pub const OPEN_TASKS_PER_SLOT: u32 = 2;
 /// How long an ended job keeps its finished tasks for a retry, in milliseconds: a day, so that a
 /// job which fails at night can go on the next morning.
 pub const KEPT_TASKS_FOR_MS: u64 = 24 * 60 * 60 * 1_000;

@@ -115,7 +115,7 @@ pub fn assignment(state: &State, attempt: AttemptId) -> Option<Assignment> {
             may_split_dialects: all_have(state, job, Feature::DialectSplits),
             may_cut_anywhere: may_cut_anywhere(state, job),
         }),
-        TaskKind::Reduce if has_stages => stage_work(state, job, active)?,
+        TaskKind::Reduce if has_stages => stage_work(state, job, active, attempt.task.round)?,
         TaskKind::Plan => Work::Plan {
             datasets: job.datasets.clone(),
             previous: job.step_read(),
@@ -233,17 +233,17 @@ pub fn logs(state: &State, job: JobId, from: usize, limit: usize) -> Option<(Vec
     Some((page, rows.len() > from.saturating_add(limit)))
 }
 
-fn stage_work(state: &State, job: &Job, active: &Active) -> Option<Work> {
-    let (stage, spec) = active.stage()?;
+fn stage_work(state: &State, job: &Job, active: &Active, round: RoundId) -> Option<Work> {
+    let (open, (stage, spec)) = (active.open_round(round)?, active.stages.in_round(round)?);
     Some(Work::Stage(StageWork {
         stage,
-        tasks: active.round().reducers,
+        tasks: open.round.reducers,
         plan: broadcast(state, &active.stages.plan),
         datasets: job
             .step_read()
             .map_or_else(|| job.datasets.clone(), |it| vec![it]),
         written: active.stages.read_by(spec),
-        output: active.output.as_ref().map(|output| output.dataset),
+        output: open.output.map(|output| output.dataset),
     }))
 }
 
@@ -434,10 +434,7 @@ pub fn works_with(state: &State, name: &Name, dataset: &Dataset) -> bool {
 pub fn writes_to(state: &State, name: &Name, dataset: DatasetId) -> bool {
     let is_written_by = |job: JobId| {
         let active = state.job(job).and_then(Job::active);
-        let is_output = active.is_some_and(|active| {
-            let output = active.output.as_ref().map(|output| output.dataset);
-            [output, active.close_output].contains(&Some(dataset))
-        });
+        let is_output = active.is_some_and(|active| active.outputs().any(|it| it == dataset));
         is_output || log_dataset(job) == dataset
     };
     let mut workers = state.workers();

@@ -1,4 +1,5 @@
-//! Which stages run again after a new plan or a retry, and what surveys leave.
+//! Which stages run side by side, which run again after a new plan or a retry, and what surveys
+//! leave.
 
 #![expect(
     clippy::unwrap_used,
@@ -8,11 +9,11 @@
 use vivat_core::limits::SURVEYS_MAX;
 use vivat_core::placement::DiskView;
 use vivat_core::state::{Active, Phase};
-use vivat_core::{LivenessView, assignment, duties, snapshot, temporary, view};
+use vivat_core::{Level, LivenessView, assignment, duties, snapshot, temporary, view};
 use vivat_shared::attempt::Work;
 use vivat_shared::attempt::counters::REDUCE_OUTPUT_BYTES;
 use vivat_shared::compat;
-use vivat_shared::details::DiscardedPlan;
+use vivat_shared::details::{DiscardedPlan, EarlyStageTasks};
 use vivat_shared::ids::{AttemptId, JobId, WorkerId};
 use vivat_shared::stage::{PlanWork, ReplanReason};
 use vivat_shared::view::JobView;
@@ -29,10 +30,14 @@ struct Query(Runner);
 
 impl Query {
     fn new() -> Self {
+        Self::at_level(Level::V0_5)
+    }
+
+    fn at_level(level: Level) -> Self {
         let mut query = Self(Runner::default());
         for line in [
             "open 1",
-            "raise-level 4",
+            &format!("raise-level {}", level.0),
             "register alpha",
             "register beta",
             "submit query rounds=stages",
@@ -84,6 +89,25 @@ impl Query {
             let attempt = self.grant("reduce");
             self.run(&format!("reduced worker-1 {attempt} blocks=10:{holder}"));
         }
+    }
+
+    /// Returns the rounds that have tasks.
+    fn open(&self) -> Vec<u32> {
+        let rounds = self.active().rounds();
+        rounds.map(|round| round.id.round).collect()
+    }
+
+    /// Grants the next task of an open round, and reports it with this line.
+    fn report(&mut self, round: u32, verb: &str, rest: &str) {
+        let open = self
+            .active()
+            .rounds()
+            .find(|it| it.id.round == round)
+            .unwrap();
+        let (id, index) = (open.id, open.reduces.next_idle(0).unwrap());
+        self.run(&format!("assign worker-1 {id}.reduce-{index}"));
+        let attempt = self.active().live()[0].0;
+        self.run(&format!("{verb} worker-1 {attempt} {rest}"));
     }
 
     fn outdate(&mut self) {
@@ -288,4 +312,100 @@ fn lost_survey_is_not_offered_and_surveys_are_bounded() {
     assert_eq!(query.active().phase, Phase::Plan);
     query.plan(JOIN);
     assert_eq!(query.finish(), [0, 1, 2, 3]);
+}
+
+/// Returns a query whose second scan has finished before the first, and is on the second worker.
+fn with_second_scan_first(stages: &str) -> Query {
+    let mut query = Query::at_level(Level::V0_7);
+    query.plan(stages);
+    assert_eq!(query.open(), [0, 1]);
+    query.report(1, "reduced", "blocks=10:2");
+    assert_eq!(query.open(), [0, 2]);
+    query
+}
+
+#[test]
+fn stage_begins_when_its_inputs_are_written_but_the_last_waits_for_all() {
+    let mut query = with_second_scan_first("1,1,1/1,1/2 keys=1,2,3,4");
+    let early = query.view().details.get::<EarlyStageTasks>().unwrap();
+    assert_eq!((early.stage.as_str(), early.total), ("00.0002", 1));
+    query.report(2, "reduced", "blocks=10:1");
+    // The output of the second scan has gone with its reader.
+    assert_eq!((query.open(), query.datasets()), (vec![0], 1));
+    assert_eq!(query.finish(), [0, 3]);
+    let rounds = query.view().rounds;
+    assert_eq!(
+        Vec::from_iter(rounds.iter().map(|it| it.round)),
+        [0, 1, 2, 3]
+    );
+}
+
+#[test]
+fn early_stage_keeps_its_finished_tasks_when_its_turn_comes() {
+    let mut query = Query::at_level(Level::V0_7);
+    query.plan("1,2,1/0/1 keys=1,2,3");
+    query.report(1, "reduced", "blocks=10:1");
+    query.report(0, "reduced", "blocks=10:1");
+    assert_eq!((query.open(), query.view().reduce.completed), (vec![1], 1));
+    query.report(1, "reduced", "blocks=10:1");
+    assert_eq!(query.open(), [2]);
+}
+
+#[test]
+fn further_stage_waits_while_the_slots_have_enough_tasks() {
+    let mut query = Query::at_level(Level::V0_7);
+    query.plan("5,3,1,1/0/1/2 keys=1,2,3,4");
+    let open = [(); 2].map(|()| {
+        query.report(0, "reduced", "blocks=10:1");
+        query.open()
+    });
+    assert_eq!(open, [vec![0], vec![0, 1]]);
+}
+
+#[test]
+fn stages_run_in_turn_at_an_older_level_and_without_keys() {
+    for (level, stages) in [(Level::V0_6, JOIN), (Level::V0_7, "1,1,1/1,1/0/2")] {
+        let mut query = Query::at_level(level);
+        query.plan(stages);
+        assert_eq!(query.open(), [0]);
+    }
+}
+
+#[test]
+fn stage_that_finished_early_is_kept_by_a_new_plan_and_by_a_retry() {
+    for is_retry in [false, true] {
+        let mut query = with_second_scan_first(JOIN);
+        if is_retry {
+            query.run("cancel job-1");
+            query.run("retry again job-1");
+        } else {
+            query.report(2, "outdated", "memory: short");
+        }
+        assert_eq!(query.open(), [3]);
+        query.plan(JOIN);
+        assert_eq!(query.finish(), [0, 2, 3]);
+    }
+}
+
+#[test]
+fn lost_input_of_an_early_stage_discards_the_plan() {
+    let mut query = with_second_scan_first(JOIN);
+    query.run("expire worker-2");
+    let discarded = query.view().details.get::<DiscardedPlan>().unwrap();
+    assert_eq!(
+        (discarded.stage, discarded.replan_reason()),
+        (2, ReplanReason::LostStage)
+    );
+    query.plan(JOIN);
+    assert_eq!(query.finish(), [0, 1, 2, 3]);
+}
+
+#[test]
+fn lost_part_of_an_early_stage_is_written_again() {
+    let mut query = Query::at_level(Level::V0_7);
+    query.plan("1,2,1/0/1 keys=1,2,3");
+    query.report(1, "reduced", "blocks=10:2");
+    query.run("expire worker-2");
+    let early = query.view().details.get::<EarlyStageTasks>().unwrap();
+    assert_eq!((query.open(), early.completed), (vec![0, 1], 0));
 }

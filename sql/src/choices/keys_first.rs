@@ -1,4 +1,5 @@
-//! Finds the few rows that a limit takes of a large join, before it reads their other columns.
+//! Finds the few rows that a limit takes of a large join or table, before it reads their other
+//! columns.
 //!
 //! ```text
 //! Sort: a.price, fetch=10        Sort: a.price, fetch=10
@@ -12,6 +13,9 @@
 //! The keys of the semi join then filter the wide scans (`stages/keys`). It passes all rows that
 //! the first limit took, and maybe others with their keys. So the second limit gives a right
 //! answer, even if it picks other rows among ties.
+//!
+//! The best rows of one wide table are found in the same way. A first sort of few columns gives the
+//! last value that it takes, and the scan of all columns drops the rows after that value.
 
 use std::sync::Arc;
 
@@ -19,8 +23,10 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, NullEquality, Result};
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::SessionState;
+use datafusion::functions_aggregate::expr_fn::{max, min};
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, Projection, ident,
+    Expr, ExprSchemable, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, Sort, ident,
+    scalar_subquery,
 };
 use datafusion::optimizer::OptimizerRule;
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
@@ -34,6 +40,8 @@ use crate::trees::{RewriteTree, Rewritten, join_on};
 const REDUCTION_MIN: u64 = 100;
 /// The whole join must read this many times the columns of the first.
 const WIDTH_FACTOR_MIN: usize = 3;
+/// A table must have so many rows for each that is taken. Otherwise most row groups have one.
+const ROWS_PER_TAKEN_MIN: u64 = 200_000;
 /// A low guess for a text or a list.
 const VALUE_BYTES: usize = 8;
 
@@ -87,6 +95,12 @@ impl Rewriter<'_> {
         if !self.only_joins_tables(input) || has_expression(limit, must_run_once)? {
             return Ok(None);
         }
+        if let LogicalPlan::Sort(sort) = limit
+            && let Some(table) = only_table(input)
+        {
+            let is_large = self.chooser.estimate(table).rows() / ROWS_PER_TAKEN_MIN >= rows as u64;
+            return self.bounded_input(sort, is_large);
+        }
         let mut keys: Vec<Expr> = Vec::new();
         for equal in self.keys(input, rows) {
             if !equal.iter().any(|key| keys.contains(key)) {
@@ -126,6 +140,42 @@ impl Rewriter<'_> {
             None,
         )
         .map(Some)
+    }
+
+    /// Returns the input of a sort with a limit, without the rows after the last that it takes.
+    fn bounded_input(&self, sort: &Sort, is_large: bool) -> Result<Option<Arc<LogicalPlan>>> {
+        let (input, first) = (&sort.input, &sort.expr[0]);
+        let is_time = first.expr.get_type(input.schema())?.is_temporal();
+        if first.expr.try_as_col().is_none() || !is_time && !has_exact_values(&first.expr, input) {
+            return Ok(None);
+        }
+        let key = first.expr.clone();
+        let taken = Sort {
+            expr: vec![first.clone()],
+            ..sort.clone()
+        };
+        let last = if first.asc { max } else { min };
+        let last = LogicalPlanBuilder::new(LogicalPlan::Sort(taken))
+            .aggregate(Vec::<Expr>::new(), [last(key.clone())])?
+            .build()?;
+        let last = OptimizeProjections::new().rewrite(last, self.state)?.data;
+        let gains = is_large && scanned_columns(&last) * WIDTH_FACTOR_MIN <= scanned_columns(input);
+        if !self.chooser.accepts(Rule::KeysFirst, gains) {
+            return Ok(None);
+        }
+
+        let what = format!("the first rows of {}", label(input));
+        self.chooser
+            .note(Rule::KeysFirst, &what, sort.fetch.unwrap_or(0) as u64);
+        let last = scalar_subquery(Arc::new(last));
+        let is_after = if first.asc {
+            key.gt(last)
+        } else {
+            key.lt(last)
+        };
+        // Nulls may be among the taken rows, so they all pass.
+        let filter = Filter::try_new(is_after.is_not_true(), input.clone())?;
+        Ok(Some(Arc::new(LogicalPlan::Filter(filter))))
     }
 
     /// Returns true if a plan has only inner joins, and no operator that picks rows. Its keys are
@@ -208,6 +258,15 @@ impl Rewriter<'_> {
                 estimate.rows().saturating_mul(row_bytes(side)) >= broadcast_bytes
                     && estimate.distinct(key) / REDUCTION_MIN >= rows as u64
             })
+    }
+}
+
+/// Returns the scan of a plan that has no join.
+fn only_table(plan: &LogicalPlan) -> Option<&LogicalPlan> {
+    match plan.inputs()[..] {
+        [] => Some(plan),
+        [input] => only_table(input),
+        _ => None,
     }
 }
 

@@ -10,25 +10,17 @@ use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig, FileScanConfigBuilder};
 use datafusion::datasource::source::DataSourceExec;
-use datafusion::execution::TaskContext;
 use datafusion::physical_expr::utils::collect_columns;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, PhysicalExpr};
-use futures_util::{TryStreamExt, stream};
 use vivat_engine::{
     FileSplit, INSPECTED_BYTES, InputOpener, LocalFiles, OVERSHOOT_BYTES, WholeFile,
 };
 use vivat_shared::reading::TableFormat;
 
 use super::forms::FormCheck;
-use super::parquet::{LastFooter, Probe};
+use super::parquet::{LastFooter, flat};
 use super::{Notes, PlannedTable, Settings, delta, whole};
 use crate::delta::read::{Deletions, Mapping};
-use crate::leaf::Leaf;
-
-/// A task that scans fewer rows would gain less by a [`Probe`] than it costs. The tables of tests
-/// are small, and their answers must cover probes, too.
-const PROBING_ROWS_MIN: usize = if cfg!(test) { 1 } else { 300_000 };
 
 /// A split in a plan.
 #[derive(Debug)]
@@ -84,6 +76,8 @@ pub(super) struct Opened {
     pub(super) failure: Option<String>,
     /// The number of its rows, if the scan needs nothing else. The file is then not opened.
     pub(super) row_count: Option<i64>,
+    /// The file is opened, and none of its rows is deleted.
+    pub(super) reads_all_rows: bool,
 }
 
 impl Opened {
@@ -197,43 +191,23 @@ impl<'p> Scan<'p> {
             .all(|column| of_paths.contains(&column))
     }
 
-    /// Like [`Self::for_task`], but a large scan of Parquet tries its conditions first.
-    pub(crate) fn probed_for_task(
+    /// Like [`Self::for_task`], but it may decode Parquet itself, and then has no metrics.
+    pub(crate) fn for_stage(
         self,
         partitions: Range<usize>,
         access: &Access,
         is_counted: bool,
     ) -> Arc<dyn ExecutionPlan> {
-        let Some(probe) = self.probe(partitions.len()) else {
-            return self.for_task(partitions, access, is_counted);
-        };
-        let (plain, access) = (self.0.clone(), access.clone());
-        let planned: Arc<dyn ExecutionPlan> = DataSourceExec::from_data_source(plain.clone());
-        let schema = planned.schema();
-        let open = move |task: Arc<TaskContext>| async move {
-            let filtered = run_probe(&probe, partitions.start, &access, task.clone()).await;
-            Scan(&filtered.unwrap_or(plain))
-                .for_task(partitions, &access, is_counted)
-                .execute(0, task)
-        };
-        Leaf::named(planned.name(), &planned, 1, move |_, task| {
-            let batches = stream::once(open.clone()(task)).try_flatten();
-            Ok(Box::pin(RecordBatchStreamAdapter::new(
-                schema.clone(),
-                batches,
-            )))
-        })
-    }
-
-    /// Returns `None` unless a task with so many of the partitions should probe.
-    fn probe(self, partitions: usize) -> Option<Probe> {
-        let rows = *self.0.statistics().num_rows.get_value()?;
-        let own_rows = rows / self.0.file_groups.len().max(1) * partitions;
-        if own_rows < PROBING_ROWS_MIN || self.table()?.files().any(|file| file.origin.is_remote())
-        {
-            return None;
+        let opened = self.opened(partitions, access, is_counted);
+        let is_near_parquet = self.table().is_some_and(|table| {
+            table.format == Some(TableFormat::Parquet)
+                && !table.files().any(|file| file.origin.is_remote())
+        });
+        if is_near_parquet {
+            flat::scan(opened)
+        } else {
+            DataSourceExec::from_data_source(opened)
         }
-        Probe::new(self.0)
     }
 
     /// Returns a scan with one partition that reads these of the plan's.
@@ -243,6 +217,10 @@ impl<'p> Scan<'p> {
         access: &Access,
         is_counted: bool,
     ) -> Arc<dyn ExecutionPlan> {
+        DataSourceExec::from_data_source(self.opened(partitions, access, is_counted))
+    }
+
+    fn opened(self, partitions: Range<usize>, access: &Access, is_counted: bool) -> FileScanConfig {
         let mapping = self
             .table()
             .and_then(|table| table.delta()?.mapping.clone())
@@ -274,6 +252,7 @@ impl<'p> Scan<'p> {
             entry.with_extension(Opened {
                 mapping: mapping.clone(),
                 failure,
+                reads_all_rows: row_count.is_none() && named.deletions().is_none(),
                 row_count,
                 split,
                 settings: named.settings.clone(),
@@ -303,26 +282,8 @@ impl<'p> Scan<'p> {
             .map(|named| named.first_read(bytes_max));
         access.opener.announce(&mut vectors.chain(reads));
         let entries = groups.iter().flat_map(FileGroup::iter).map(open);
-        let scan = FileScanConfigBuilder::from(self.0.clone())
-            .with_file_groups(vec![FileGroup::new(entries.collect())]);
-        DataSourceExec::from_data_source(scan.build())
+        FileScanConfigBuilder::from(self.0.clone())
+            .with_file_groups(vec![FileGroup::new(entries.collect())])
+            .build()
     }
-}
-
-/// Returns the scan with a filter of rows, if one pays. It leaves all errors to the scan itself.
-async fn run_probe(
-    probe: &Probe,
-    partition: usize,
-    access: &Access,
-    task: Arc<TaskContext>,
-) -> Option<FileScanConfig> {
-    let unnoted = Access {
-        opener: access.opener.clone(),
-        notes: Arc::default(),
-    };
-    let mut batches = Scan(&probe.first_rows(partition)?)
-        .for_task(0..1, &unnoted, false)
-        .execute(0, task)
-        .ok()?;
-    probe.filtered(&batches.try_next().await.ok()??)
 }

@@ -82,6 +82,8 @@ pub(super) struct Cutter {
     common_tables: BTreeMap<u64, Plan>,
     /// The stages of those that some operator has read so far.
     materialized: BTreeMap<u64, u32>,
+    /// The broadcasts that were cut before their join.
+    early_broadcasts: Vec<(Plan, Node)>,
 }
 
 impl Cutter {
@@ -95,6 +97,7 @@ impl Cutter {
             counted: BTreeSet::new(),
             common_tables: BTreeMap::new(),
             materialized: BTreeMap::new(),
+            early_broadcasts: Vec::new(),
         }
     }
 
@@ -255,10 +258,9 @@ impl Cutter {
         }
         let children = plan.children();
         let (role, children) = match (joins::sides(plan), &children[..]) {
-            (Some(Sides::Broadcast), [build, probe]) if partitions(plan) > 1 => (
-                Role::Broadcast,
-                vec![self.broadcast(build)?, self.node(probe)?],
-            ),
+            (Some(Sides::Broadcast), [build, probe]) if partitions(plan) > 1 => {
+                (Role::Broadcast, self.broadcast_sides(build, probe)?)
+            }
             (Some(Sides::Together), [build, probe]) if partitions(plan) > 1 => {
                 let is_hashed = matches!(plan.output_partitioning(), Partitioning::Hash(..));
                 let is_free = !is_hashed && plan.output_ordering().is_none();
@@ -271,6 +273,26 @@ impl Cutter {
             }
         };
         Some(Node::new(plan, role, children))
+    }
+
+    /// Begins with the smaller broadcasts to the same scan, because their keys may filter this one.
+    fn broadcast_sides(&mut self, build: &Plan, probe: &Plan) -> Option<Vec<Node>> {
+        let mut smaller = broadcasts_to_scan(probe).unwrap_or_default();
+        smaller.retain(|other| table_bytes(other) < table_bytes(build));
+        smaller.sort_by_key(|other| table_bytes(other));
+        for other in smaller {
+            let node = self.take_broadcast(other)?;
+            self.early_broadcasts.push((other.clone(), node));
+        }
+        Some(vec![self.take_broadcast(build)?, self.node(probe)?])
+    }
+
+    fn take_broadcast(&mut self, plan: &Plan) -> Option<Node> {
+        let mut early = self.early_broadcasts.iter();
+        match early.position(|(other, _)| Arc::ptr_eq(other, plan)) {
+            Some(at) => Some(self.early_broadcasts.remove(at).1),
+            None => self.broadcast(plan),
+        }
     }
 
     /// Begins with the side of a join whose keys may filter the other.
@@ -437,6 +459,30 @@ fn sorts_whole_table(plan: &Plan) -> bool {
         }
         (None, _) => false,
     }
+}
+
+/// Returns the broadcasts that a plan joins with one scan. Returns `None` if it does anything else.
+fn broadcasts_to_scan(mut plan: &Plan) -> Option<Vec<&Plan>> {
+    let mut broadcasts = Vec::new();
+    loop {
+        plan = match plan.children()[..] {
+            [] => return Scan::from_plan(plan).map(|_| broadcasts),
+            [input] if is_row_by_row(plan) => input,
+            [build, probe]
+                if joins::sides(plan) == Some(Sides::Broadcast) && partitions(plan) > 1 =>
+            {
+                broadcasts.push(build);
+                probe
+            }
+            _ => return None,
+        };
+    }
+}
+
+/// Returns the size of the tables that a plan scans.
+fn table_bytes(plan: &Plan) -> u64 {
+    let below = || plan.children().into_iter().map(table_bytes).sum();
+    Scan::from_plan(plan).map_or_else(below, Scan::bytes)
 }
 
 fn has_filter(plan: &Plan) -> bool {

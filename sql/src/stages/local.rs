@@ -385,7 +385,7 @@ impl Builder<'_> {
         let hints = bounds.chain(node.key_filters.chunks(1).filter_map(KeyTest::from_filters));
         let is_selective = hint.is_some();
         let hinted = scan.with_hints(hints.chain(hint).collect(), is_selective)?;
-        let scan = Scan::new(&hinted).probed_for_task(own, &self.local.access, is_counted);
+        let scan = Scan::new(&hinted).for_stage(own, &self.local.access, is_counted);
 
         Ok(match KeyTest::from_filters(&node.key_filters) {
             Some(test) => Arc::new(FilterExec::try_new(test, (self.local.watch)(scan))?),

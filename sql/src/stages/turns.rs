@@ -18,9 +18,12 @@ use datafusion::common::Result;
 use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 
-use super::{Division, Local, Node, Role, Stage};
+use super::{Division, Local, Node, Plan, Role, Stage};
 use crate::inspect::estimated_rows;
 use crate::tuning::Tuning;
+
+/// An aggregate is expected to write a group for at least each so many rows.
+const ROWS_PER_GROUP: u64 = 4;
 
 /// Returns the stage that a node reads, if the node is an aggregate that can run in turns.
 pub(super) fn input_stage(node: &Node) -> Option<u32> {
@@ -47,11 +50,21 @@ pub(super) fn refine_partitions(stages: &mut [Stage], tuning: Tuning) {
         let stage = &mut stages[number as usize];
         if !stage.is_shared
             && let Division::Hash(_, count) = &mut stage.division
-            && let Some(rows) = estimated_rows(&stage.root.plan)
+            && let Some(groups) = groups_at_most(&stage.root.plan)
         {
-            *count = tuning.finer_partitions(*count, rows);
+            *count = tuning.finer_partitions(*count, groups);
         }
     }
+}
+
+/// The distinct values in a footer are those of one row group, so their estimate may be far too
+/// low. Needless partitions cost little, because turns follow the true size.
+fn groups_at_most(aggregate: &Plan) -> Option<u64> {
+    let rows = aggregate
+        .children()
+        .first()
+        .and_then(|input| estimated_rows(input));
+    estimated_rows(aggregate).max(rows.map(|rows| rows / ROWS_PER_GROUP))
 }
 
 impl Local<'_> {

@@ -71,3 +71,27 @@ fn limit_over_a_large_join_shuffles_only_the_keys_of_other_rows() {
         assert!(!plan.contains("keys-first"), "{plan}");
     }
 }
+
+#[test]
+fn best_rows_of_a_wide_table_are_found_before_their_other_columns_are_read() {
+    let Some(mut both) = table(20_000) else {
+        return;
+    };
+    let all = "select /* rules: keys-first=always */ * from t";
+    for order in [
+        "v",
+        "v desc nulls first",
+        "s desc",
+        "rare",
+        "rare nulls first",
+    ] {
+        for condition in ["true", "g = 3", "id < 4", "id < 0"] {
+            let query = format!("{all} where {condition} order by {order}, id limit 5 offset 2");
+            both.agrees(SPLIT_BYTES, &query);
+        }
+    }
+    let plan = both.plan(SPLIT_BYTES, &format!("{all} order by v limit 5"));
+    assert!(plan.contains("keys-first: the first rows of t"), "{plan}");
+    let of_small_table = both.plan(SPLIT_BYTES, "from t order by v limit 5");
+    assert!(!of_small_table.contains("keys-first"), "{of_small_table}");
+}

@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod differences;
+mod flat_scans;
 mod growth;
 mod guesses;
 mod join_order;

@@ -92,6 +92,40 @@ fn keys_of_a_join_drop_no_row_that_an_outer_join_or_a_null_needs() {
 }
 
 #[test]
+fn keys_of_a_small_table_filter_a_larger_broadcast_and_an_optional_side() {
+    let Some(mut both) = tables() else {
+        return;
+    };
+    both.files.slots = 2;
+    let (small, large) = ("(from few where n < 3)", "(select id, k, v from big)");
+    let sums =
+        "select /* rules: join-order=off */ count(*), count(y.k), sum(y.v)::bigint from big x";
+    for joins in [
+        format!("join {small} z on x.id = z.k join {large} y on x.id = y.id"),
+        format!("left join {large} y on x.id = y.id join {small} z on x.id = z.k"),
+        format!("left join {large} y on x.id = y.id join {small} z on y.k = z.k"),
+    ] {
+        let query = format!("{sums} {joins}");
+        both.agrees(SPLIT_BYTES, &query);
+        let plan = both.plan(SPLIT_BYTES, &query);
+        let mut lines = plan
+            .lines()
+            .skip_while(|line| !line.contains("projection=[id, k, v]"));
+        assert!(
+            lines.nth(1).is_some_and(|line| line.contains(" in k of ")),
+            "{plan}"
+        );
+    }
+
+    // A row whose partner was dropped would divide by 0.
+    let quotients = format!(
+        "select x.id, 9 // coalesce(y.id + 1, 0) q from big x left join {large} y on x.id = y.id"
+    );
+    let query = format!("select max(q) from ({quotients}) x join (from mid where m < 4) on id = k");
+    both.agrees(SPLIT_BYTES, &query);
+}
+
+#[test]
 fn rows_without_a_partner_are_not_shuffled() {
     let Some(mut both) = tables() else {
         return;
@@ -121,14 +155,13 @@ fn scan_decodes_only_the_few_rows_that_pass_and_still_skips_row_groups() {
         both.agrees(SPLIT_BYTES, &query);
         both.files.ran.borrow().counters[REDUCE_INPUT_RECORDS]
     };
-    assert!(rows_read("v < 500") >= 20_000);
+    assert!(rows_read("v < 1000") >= 19_000);
     let rare = rows_read("v < 9");
     assert!(rare < 250, "{rare}");
-    // No row is tested for `id`, but its statistics exclude the last row group.
     assert!(rows_read("v < 9 and id < 18432") < rare);
     assert!(rows_read("f > 100") < 250);
-    // The division is watched for a remark, so no probe may compute it.
-    assert!(rows_read("v < 9 and id / 2 >= 0") >= 20_000);
+    // The division is watched for a remark, so the scan may not compute it.
+    assert!(rows_read("id / 2 < 9") >= 20_000);
 }
 
 #[test]

@@ -104,6 +104,7 @@ vivat_testkit::facts! {
     RoundClosed,
     StepPassed,
     StagesPassed,
+    StageBegunEarly,
     PlanOutdated,
     StageInputMissed,
     BroadcastStored,

@@ -3,21 +3,24 @@
 use vivat_shared::attempt::{ClosedBroadcast, Counters, PlanFindings};
 use vivat_shared::ids::{AttemptId, RoundId};
 use vivat_shared::job::JobSpec;
-use vivat_shared::stage::{Merging, StageInput, StageSpec, StagedPlan};
+use vivat_shared::stage::{Merging, PlanBasis, PlanIdentity, StageInput, StageSpec, StagedPlan};
 
 use crate::jobs;
 
 /// The tasks of the last stage.
 pub const PARTS: u32 = 2;
 
-/// Returns two to four stages. Each reads the one before by partition, and all of the first.
+/// Returns two to six stages. In a chain, each reads the one before by partition, and all of the
+/// first. Most jobs have two chains side by side, which the last stage joins.
 #[must_use]
 pub fn of(spec: &JobSpec) -> Vec<StageSpec> {
-    let last = 1 + jobs::splits(spec) % 3;
+    let last = 1 + jobs::splits(spec) % 5;
+    let chains = 1 + u32::from(last == 2 || last > 3);
     let stage = |number: u32| {
         let read = [
-            (number.checked_sub(1), false),
-            ((number > 1).then_some(0), true),
+            (number.checked_sub(chains), false),
+            ((number == last && chains > 1).then(|| last - 1), false),
+            ((number > chains).then_some(0), true),
         ];
         let input = |(stage, is_whole): (Option<u32>, bool)| {
             stage.map(|stage| StageInput { stage, is_whole })
@@ -37,11 +40,27 @@ pub fn of(spec: &JobSpec) -> Vec<StageSpec> {
 
 /// Returns what the plan attempt of a round reports.
 #[must_use]
-pub fn planned(spec: &JobSpec, plan: ClosedBroadcast, findings: PlanFindings) -> StagedPlan {
+pub fn planned(
+    attempt: AttemptId,
+    spec: &JobSpec,
+    plan: ClosedBroadcast,
+    findings: PlanFindings,
+) -> StagedPlan {
+    let stages = of(spec);
+    // No two plans share a key, so the oracle can expect all stages of the last one to run.
+    let first_key = u64::from(attempt.task.round.round) << 32 | u64::from(attempt.number) << 16;
+    let identity = PlanIdentity {
+        keys: (first_key..).take(stages.len()).collect(),
+        is_survey: false,
+        basis: PlanBasis {
+            slots: 3,
+            ..PlanBasis::default()
+        },
+    };
     StagedPlan {
         operators: vec!["scan input".to_owned()],
-        stages: of(spec),
-        identity: None,
+        stages,
+        identity: Some(identity),
         plan,
         input_bytes: 0,
         counters: Counters::new(),

@@ -47,7 +47,7 @@ pub(super) fn take_failure(
 ) -> Result<(), FailureCause> {
     let active = context.state.job(attempt.job()).and_then(Job::active);
     if matches!(failure.cause, FailureCause::InputUnreachable { .. })
-        && active.is_some_and(|active| has_lost_input(context.state, active))
+        && active.is_some_and(|active| has_lost_input(context.state, active, attempt.task.round))
     {
         let reason = compat::replan_text(&ReplanReason::LostStage);
         return outdate(context, attempt, worker, AttemptEnd::Failed, &reason);

@@ -16,9 +16,9 @@ use super::Context;
 use super::append_blocks::known_holders;
 use super::disk_limit::enforce_after_part;
 use super::effects::{
-    LogOf, Lost, accept, charge_loss, end_job, end_work, input_of, keep_log, known_reason,
-    lose_segments, may_plan_maps_again, note_run, plan_again, plan_maps_again, release,
-    reset_reduces, supersedes,
+    LogOf, Lost, accept, begin_early_stages, charge_loss, end_job, end_stage, end_work, input_of,
+    keep_log, known_reason, lose_segments, may_plan_maps_again, note_run, plan_again,
+    plan_maps_again, release, reset_reduces, supersedes,
 };
 use super::fail_attempt::{Charge, fail, tail, take_failure};
 use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
@@ -273,14 +273,15 @@ fn finish_reduce(
         .map(|block| known_holders(context.state, block))
         .collect();
     let count = blocks.len() as u64;
-    let Some(active) = context.state.active_mut(attempt.job()) else {
+    let active = context.state.active_mut(attempt.job());
+    let Some(open) = active.and_then(|active| active.open_round_mut(attempt.task.round)) else {
         return;
     };
-    let dataset = active.output.as_mut().map(|output| {
+    let dataset = open.output.as_mut().map(|output| {
         output.parts.insert(partition, blocks);
         output.dataset
     });
-    let round = active.round_mut();
+    let round = open.round;
     round.outputs[partition as usize] = part;
     round.preferred.remove(&partition);
     for suspicion in round.suspicions.values_mut() {
@@ -297,9 +298,17 @@ fn finish_reduce(
 /// Ends the round if this was its last partition. This happens in the same entry, because a later
 /// one might never come.
 fn end_whole_work(context: &mut Context<'_>, attempt: AttemptId) {
-    let active = context.state.job(attempt.job()).and_then(Job::active);
-    if active.is_some_and(|active| active.round().reduces.all_completed()) {
-        end_work(context, attempt.job());
+    let (round, id) = (attempt.task.round, attempt.job());
+    let Some(active) = context.state.job(id).and_then(Job::active) else {
+        return;
+    };
+    let open = active.open_round(round);
+    if !open.is_some_and(|open| open.round.reduces.all_completed()) {
+        begin_early_stages(context, id);
+    } else if round == active.round().id {
+        end_work(context, id);
+    } else {
+        end_stage(context, round);
     }
 }
 
@@ -314,7 +323,7 @@ fn check_part(
     let output = state
         .job(attempt.job())
         .and_then(Job::active)
-        .and_then(|active| active.output.as_ref());
+        .and_then(|active| active.open_round(attempt.task.round)?.output);
     let Some(output) = output else {
         return if blocks.is_empty() {
             Ok(())
@@ -378,7 +387,7 @@ pub(super) fn outdate(
     if is_of_maps {
         plan_maps_again(context, attempt.job());
     } else {
-        plan_again(context, attempt.job(), reason);
+        plan_again(context, attempt.task.round, reason);
     }
     Ok(())
 }

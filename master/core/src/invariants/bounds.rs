@@ -44,8 +44,6 @@ fn check_logs(job: &Job) -> Option<Violation> {
 
 fn check_job(job: &Job) -> Option<Violation> {
     let active = job.active()?;
-    let round = active.round();
-    let tables = [&round.planning, &round.maps, &round.reduces, &active.commit];
     let bounded = |table: &TaskTable| {
         (0..table.len()).all(|index| {
             table.failures(index) < job.spec.attempts_max
@@ -55,7 +53,7 @@ fn check_job(job: &Job) -> Option<Violation> {
     };
     let of_user = job.counters.keys().filter(|name| is_users(name)).count();
     let holds = of_user.max(job.counters.len() - of_user) <= COUNTERS_MAX
-        && tables.into_iter().all(bounded);
+        && active.tables().all(|(.., table)| bounded(table));
     ensure(holds, "L4", || {
         format!("{} still runs after a limit that must fail it", job.id)
     })

@@ -10,11 +10,17 @@ use vivat_shared::logs::job_of_log_dataset;
 
 use super::{Violation, ensure};
 use crate::limits::{DATASETS_OPEN_MAX, VALUES_BYTES_MAX, VALUES_MAX};
-use crate::state::{BlockRow, Dataset, DatasetOutput, FileList, Job, Round, Sealed, State};
+use crate::state::{
+    Active, BlockRow, Dataset, DatasetOutput, FileList, Job, OpenRound, Round, Sealed, State,
+};
 
 pub(super) fn check(state: &State) -> Vec<Violation> {
     let datasets = state.directory.iter();
-    let outputs = state.jobs().filter_map(|job| check_output(state, job));
+    let outputs = state
+        .jobs()
+        .filter_map(Job::active)
+        .flat_map(Active::open_rounds)
+        .filter_map(|open| check_output(state, open));
     check_indexes(state)
         .into_iter()
         .chain(datasets.flat_map(|dataset| check_dataset(state, dataset)))
@@ -139,9 +145,8 @@ fn is_whole(dataset: &Dataset, sealed: &Sealed) -> bool {
 }
 
 /// An output has exactly the blocks of the accepted partitions, and each block can be read.
-fn check_output(state: &State, job: &Job) -> Option<Violation> {
-    let active = job.active()?;
-    let output = active.output.as_ref()?;
+fn check_output(state: &State, open: OpenRound<'_>) -> Option<Violation> {
+    let output = open.output?;
     let blocks: u64 = output.parts.values().map(|part| part.len() as u64).sum();
     let counted = state.directory.output_blocks(output.dataset) == Some(blocks);
     let held = output
@@ -150,9 +155,9 @@ fn check_output(state: &State, job: &Job) -> Option<Violation> {
         .flatten()
         .all(|block| is_held(state, block));
     ensure(
-        counted && held && parts_agree(output, active.round()),
+        counted && held && parts_agree(output, open.round),
         "S6",
-        || format!("output of {}: {output:?}", job.id),
+        || format!("output of {}: {output:?}", open.round.id),
     )
 }
 

@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 
 use super::{Violation, ensure};
-use crate::state::{Job, Phase, State};
+use crate::limits::EARLY_STAGES_MAX;
+use crate::state::{EarlyStage, Job, Phase, State};
 
 pub(super) fn check(state: &State) -> Vec<Violation> {
-    let checks = |job| [check_job(job), check_stages(job)];
+    let checks = |job| [check_job(job), check_stages(job), check_early(job)];
     state.jobs().flat_map(checks).flatten().collect()
 }
 
@@ -60,6 +61,30 @@ fn check_stages(job: &Job) -> Option<Violation> {
         }
     };
     ensure(holds, "S14", || format!("{} has {stages:?}", round.id))
+}
+
+/// An early stage comes after the current one and before the last. It is unfinished, and all that
+/// it reads is there.
+fn check_early(job: &Job) -> Option<Violation> {
+    let active = job.active()?;
+    let stages = &active.stages;
+    let is_sound = |early: &EarlyStage| {
+        let round = &early.round;
+        stages.in_round(round.id).is_some_and(|(number, stage)| {
+            let mut inputs = stage.inputs.iter();
+            number as usize + 1 < stages.planned.len()
+                && round.id.round <= stages.last_early_round
+                && round.reducers <= stage.tasks_max
+                && !round.reduces.all_completed()
+                && early.output.is_some()
+                && job.finished_stage(number).is_none()
+                && inputs.all(|input| stages.written.contains_key(&input.stage))
+        })
+    };
+    let holds = active.rounds().is_sorted_by(|one, next| one.id < next.id)
+        && stages.early.len() <= EARLY_STAGES_MAX
+        && stages.early.iter().all(is_sound);
+    ensure(holds, "S14", || format!("{} has {stages:?}", job.id))
 }
 
 fn keeps_stages(old: &Job, new: &Job) -> bool {

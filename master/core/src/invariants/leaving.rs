@@ -49,8 +49,7 @@ pub fn check_leaving(before: &State, after: &State, request: LeaveRequest) -> Ve
     for active in before.jobs().filter_map(Job::active) {
         let round = active.round();
         let has_parts = active
-            .output
-            .iter()
+            .round_outputs()
             .flat_map(|output| output.parts.values().flatten())
             .any(|block| !is_safe(&block.workers));
         let has_segments = round.needs_segments()

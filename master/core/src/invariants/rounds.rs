@@ -2,6 +2,8 @@
 //! its line in the history never changes (S2, S3). A dataset that a round passes on is complete, is
 //! in the directory, and lists its job as a reader (S6).
 
+use vivat_shared::ids::RoundId;
+
 use super::{Violation, ensure};
 use crate::state::{Active, Job, Phase, State, StoredBroadcast};
 
@@ -26,7 +28,17 @@ fn check_history(job: &Job) -> Vec<Violation> {
     let repeated = job.active().and_then(|active| {
         let round = active.round().id;
         let current = (round.step, round.round);
-        let last = rounds.last().copied();
+        let has_finished_early = |&(step, later): &(u16, u32)| {
+            let stage = active.stages.in_round(RoundId {
+                round: later,
+                ..round
+            });
+            let finished = stage.and_then(|(number, _)| job.finished_stage(number));
+            step == round.step
+                && later > round.round
+                && finished.is_some_and(|it| it.round == later)
+        };
+        let last = rounds.iter().copied().rfind(|row| !has_finished_early(row));
         let new = match active.phase {
             // The round is over, and its output is becoming visible.
             Phase::Commit => last == Some(current),

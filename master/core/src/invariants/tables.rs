@@ -15,17 +15,9 @@ pub(super) fn check(state: &State) -> Vec<Violation> {
 }
 
 fn check_active(active: &Active) -> Vec<Violation> {
-    let round = active.round();
-    let tables = [
-        &round.planning,
-        &round.maps,
-        &round.reduces,
-        &round.close,
-        &active.commit,
-    ];
-    tables
-        .into_iter()
-        .flat_map(|table| check_table(table, &round.id.to_string()))
+    active
+        .tables()
+        .flat_map(|(round, _, table)| check_table(table, &round.to_string()))
         .collect()
 }
 

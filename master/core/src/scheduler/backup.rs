@@ -114,10 +114,11 @@ fn look_around<'a>(
         let Some(active) = job.active().filter(|active| active.store_wait.is_none()) else {
             continue;
         };
-        for kind in [TaskKind::Map, TaskKind::Reduce] {
+        for (round, kind, _) in active.tables().filter(|(_, kind, _)| !kind.is_control()) {
             let watch = Watch {
                 job,
                 active,
+                round,
                 kind,
                 liveness,
                 age_ms,
@@ -155,10 +156,11 @@ fn first_of(job: JobId) -> AttemptId {
     }
 }
 
-/// The tasks of one kind of a job.
+/// The tasks of one kind of an open round.
 struct Watch<'a, 'v> {
     job: &'a Job,
     active: &'a Active,
+    round: RoundId,
     kind: TaskKind,
     liveness: &'v LivenessView,
     age_ms: u64,
@@ -167,7 +169,7 @@ struct Watch<'a, 'v> {
 impl<'a> Watch<'a, '_> {
     fn task(&self, index: u32) -> TaskId {
         TaskId {
-            round: self.active.round().id,
+            round: self.round,
             kind: self.kind,
             index,
         }

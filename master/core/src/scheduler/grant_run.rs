@@ -34,7 +34,8 @@ const AHEAD_MS: u64 = 2_000;
 struct Progress {
     next_map: u32,
     passed_over: PassedOver,
-    next_reduce: u32,
+    /// `None` before the first reduce is placed.
+    next_reduce: Option<TaskId>,
     /// Maximum number of maps and reduces of the round that one pull may get.
     maps_share: u32,
     reduces_share: u32,
@@ -327,22 +328,22 @@ impl<'a> GrantRun<'a> {
 
     fn place_reduce(&mut self, job: &'a Job, active: &'a Active) -> bool {
         let mut progress = self.take_progress(job, active);
-        let round = active.round();
+        let first = TaskId {
+            round: active.round().id,
+            kind: TaskKind::Reduce,
+            index: 0,
+        };
         let mut placed = false;
         for _ in 0..STEPS_OVER_MAX {
-            let Some(index) = round.reduces.next_idle(progress.next_reduce) else {
+            let from = progress.next_reduce.unwrap_or(first);
+            let Some((round, task)) = active.next_idle_reduce(from) else {
                 break;
-            };
-            let task = TaskId {
-                round: round.id,
-                kind: TaskKind::Reduce,
-                index,
             };
             let want = TaskRequest {
                 job,
                 task,
                 avoided: avoided(active, task),
-                preferred: round.preferred.get(&index).copied(),
+                preferred: round.preferred.get(&task.index).copied(),
                 share: Some(progress.reduces_share),
                 per_slot: progress.reduces_per_slot,
                 early: !round.maps.all_completed(),
@@ -352,7 +353,10 @@ impl<'a> GrantRun<'a> {
             if !placed && want.avoided.is_empty() {
                 break;
             }
-            progress.next_reduce = index + 1;
+            progress.next_reduce = Some(TaskId {
+                index: task.index + 1,
+                ..task
+            });
             if placed {
                 break;
             }
@@ -371,22 +375,23 @@ impl<'a> GrantRun<'a> {
             kind: TaskKind::Map,
             index: 0,
         };
-        let idle = |table: &TaskTable| table.counts().idle;
+        let (maps, reduces) = (active.round().maps.counts(), active.reduce_counts());
         // Spread the idle tasks over two pulls per worker. Stop counting workers once each pull
         // would get only one task, because more workers would not change the share.
-        let enough = idle(&active.round().maps).max(idle(&active.round().reduces));
+        let enough = maps.idle.max(reduces.idle);
         let mut permits = self.capacities.permits(job, map);
         let workers = (0..self.capacities.len())
             .filter(|&at| self.capacities.worker(at).can_work_for(job) && permits(at))
             .take(enough.div_ceil(2) as usize)
             .count();
         let pulls = u32::try_from(workers).unwrap_or(u32::MAX).max(1) * 2;
-        let share = |table: &TaskTable| idle(table).div_ceil(pulls).max(1);
+        let share = |idle: u32| idle.div_ceil(pulls).max(1);
+        let round = active.round_to_grant();
         Progress {
-            maps_share: share(&active.round().maps),
-            reduces_share: share(&active.round().reduces),
-            maps_per_slot: per_slot(self.state, job, &active.round().maps, TaskKind::Map),
-            reduces_per_slot: per_slot(self.state, job, &active.round().reduces, TaskKind::Reduce),
+            maps_share: share(maps.idle),
+            reduces_share: share(reduces.idle),
+            maps_per_slot: per_slot(self.state, job, &round.maps, TaskKind::Map),
+            reduces_per_slot: per_slot(self.state, job, &round.reduces, TaskKind::Reduce),
             ..Progress::default()
         }
     }

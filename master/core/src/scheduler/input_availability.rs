@@ -9,7 +9,7 @@ use vivat_shared::ids::WorkerId;
 
 use crate::level::Level;
 use crate::limits::RETURN_WAIT_MS;
-use crate::state::{Job, Phase, State};
+use crate::state::{Job, Phase, State, TaskTable};
 
 /// Whether a task's input can be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,15 +45,13 @@ pub(crate) fn retry_availability(state: &State, job: &Job, age_ms: u64) -> Input
     let Some(active) = job.active() else {
         return InputAvailability::Elsewhere;
     };
-    let table = match active.phase {
-        Phase::Plan => &active.round().planning,
-        Phase::Work if active.stage().is_some() => &active.round().reduces,
+    let is_retry = |table: &TaskTable| table.next_idle(0).is_some_and(|it| table.was_granted(it));
+    let has_retry = match active.phase {
+        Phase::Plan => is_retry(&active.round().planning),
+        Phase::Work if active.stage().is_some() => active.rounds().any(|it| is_retry(&it.reduces)),
         Phase::Work | Phase::Close | Phase::Commit => return InputAvailability::Elsewhere,
     };
-    if !table
-        .next_idle(0)
-        .is_some_and(|index| table.was_granted(index))
-    {
+    if !has_retry {
         return InputAvailability::Here;
     }
 

@@ -19,7 +19,7 @@ pub(crate) fn awaits_several_slots(state: &State, budget: &GrantBudget<'_>, job:
         return false;
     }
 
-    let round = active.round();
+    let round = active.round_to_grant();
     let (kind, table) = if round.maps.all_completed() {
         (TaskKind::Reduce, &round.reduces)
     } else {

@@ -96,7 +96,7 @@ fn claims<'s>(state: &'s State, early: &[&Job]) -> Vec<Claim<'s>> {
 
 impl<'a> Claim<'a> {
     fn new(state: &State, job: &'a Job, turn: Turn) -> Option<Self> {
-        let round = job.active()?.round();
+        let round = job.active()?.round_to_grant();
         let (kind, table) = if round.maps.counts().idle > 0 {
             (TaskKind::Map, &round.maps)
         } else {

@@ -17,7 +17,7 @@ use super::{LastTurns, suits};
 use crate::command::Grant;
 use crate::limits::{SHORT_ELAPSED_US_MAX, SHORT_INPUT_BYTES_MAX, SHORT_TASKS_MAX};
 use crate::state::running_limit::GrantBudget;
-use crate::state::{Active, Job, Lane, State, Worker};
+use crate::state::{Active, Job, Lane, Round, State, Worker};
 
 /// For how many tasks one run searches the workers.
 const SEARCHES_MAX: u32 = 256;
@@ -45,8 +45,9 @@ pub struct SpareSlot {
 #[must_use]
 pub fn short_job(job: &Job) -> Option<ShortJob> {
     let (active, step) = (job.active()?, job.current_step()?);
-    let mut losses = [&active.round().maps, &active.round().reduces]
-        .into_iter()
+    let mut losses = active
+        .rounds()
+        .flat_map(|round| [&round.maps, &round.reduces])
         .flat_map(|table| (0..table.len()).map(|index| table.losses(index)));
     let losses_max = if active.stages.is_survey() {
         SURVEY_LOSSES_MAX
@@ -75,11 +76,11 @@ fn is_small(job: &Job, active: &Active, step: &StepSpec) -> bool {
         .into_iter()
         .filter_map(|kind| Figures(&job.counters).elapsed_us(kind))
         .fold(0, u64::saturating_add);
-    let round = active.round();
+    let is_few = |round: &Round| round.maps.len().max(round.reduces.len()) <= SHORT_TASKS_MAX;
     // A query may skip most of its input, but maps read all of it.
     (job.input_bytes <= SHORT_INPUT_BYTES_MAX || step.kind() == StepKind::Query)
         && elapsed_us <= SHORT_ELAPSED_US_MAX
-        && round.maps.len().max(round.reduces.len()) <= SHORT_TASKS_MAX
+        && active.rounds().all(is_few)
 }
 
 /// Returns true for a query's survey, which does the work of a plan, and for a query of one task.
@@ -133,16 +134,14 @@ pub fn fill_spare_slots(
 /// Returns the task that could run at once, unless the job has such an attempt already. A survey
 /// may use the spare slots of all workers.
 fn next_task(state: &State, job: &Job, age_ms: u64) -> Option<TaskId> {
-    let round = job.active()?.round();
-    let (kind, table) = if round.maps.all_completed() {
-        (TaskKind::Reduce, &round.reduces)
+    let active = job.active()?;
+    let round = active.round_to_grant();
+    let (kind, table, counts) = if round.maps.all_completed() {
+        (TaskKind::Reduce, &round.reduces, active.reduce_counts())
     } else {
-        (TaskKind::Map, &round.maps)
+        (TaskKind::Map, &round.maps, round.maps.counts())
     };
-    if job.active()?.store_wait.is_some() {
-        return None;
-    }
-    if table.counts().running > 0 && !job.active()?.stages.is_survey() {
+    if active.store_wait.is_some() || counts.running > 0 && !active.stages.is_survey() {
         return None;
     }
 

@@ -30,8 +30,8 @@ use crate::state::secrets::AnnouncedSecrets;
 use crate::state::timeline::{Span, SpanEnd};
 use crate::state::times::RunTimes;
 use crate::state::{
-    HealthRecords, Job, KeptKeys, KeptStages, Lifetime, Memory, Opinions, OwnerLimits, Repeats,
-    Reported, Reuse, Round, Schedules, Stages, State, StoreWait,
+    EarlyStage, HealthRecords, Job, KeptKeys, KeptStages, Lifetime, Memory, Opinions, OwnerLimits,
+    Repeats, Reported, Reuse, Round, Schedules, Stages, State, StoreWait,
 };
 
 pub(super) const VERSION: u32 = 10;
@@ -85,6 +85,37 @@ enum Added<'s> {
     OwnerLimits(Cow<'s, OwnerLimits>),
     /// Of the schedule with this name, which precedes it.
     ScheduleMemory(Cow<'s, str>, Cow<'s, Memory>),
+    /// Of the job's stages, which precede it. So does the next one.
+    LastEarlyRound(JobId, u32),
+    EarlyStage(JobId, Box<WholeEarlyStage<'s>>),
+}
+
+/// An early stage, with the fields that the encodings of its parts skip.
+#[derive(Serialize, Deserialize)]
+struct WholeEarlyStage<'s> {
+    stage: Cow<'s, EarlyStage>,
+    repeats: Cow<'s, Repeats>,
+    times: Vec<RunTime>,
+    reasons: Vec<Option<KillReason>>,
+}
+
+impl<'s> WholeEarlyStage<'s> {
+    fn new(stage: &'s EarlyStage) -> Self {
+        Self {
+            stage: Cow::Borrowed(stage),
+            repeats: Cow::Borrowed(&stage.round.repeats),
+            times: times(stage.mishaps.iter()).unwrap_or_default(),
+            reasons: reasons(stage.mishaps.iter()).unwrap_or_default(),
+        }
+    }
+
+    fn into_stage(self) -> Option<EarlyStage> {
+        let mut stage = self.stage.into_owned();
+        stage.round.repeats = self.repeats.into_owned();
+        set_times(stage.mishaps.iter_mut(), self.times)?;
+        set_reasons(stage.mishaps.iter_mut(), self.reasons)?;
+        Some(stage)
+    }
 }
 
 /// Appends version and body to `bytes`.
@@ -229,6 +260,11 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
         if let Some(identity) = &stages.identity {
             added.push(Added::PlanIdentity(id, Cow::Borrowed(identity)));
         }
+        if stages.last_early_round > 0 {
+            added.push(Added::LastEarlyRound(id, stages.last_early_round));
+        }
+        let early = stages.early.iter().map(WholeEarlyStage::new);
+        added.extend(early.map(|stage| Added::EarlyStage(id, Box::new(stage))));
     }
     if job.kept_stages != KeptStages::default() {
         added.push(Added::KeptStages(id, Cow::Borrowed(&job.kept_stages)));
@@ -332,10 +368,10 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
         Added::Repeats(id, repeats) => {
             job(state, id)?.active_mut()?.round_mut().repeats = repeats.into_owned();
         }
-        Added::Stages(id, stages) => job(state, id)?.active_mut()?.stages = stages.into_owned(),
-        Added::PlanIdentity(id, identity) => {
-            job(state, id)?.active_mut()?.stages.identity = Some(identity.into_owned());
-        }
+        Added::Stages(id, planned) => *stages(state, id)? = planned.into_owned(),
+        Added::PlanIdentity(id, it) => stages(state, id)?.identity = Some(it.into_owned()),
+        Added::LastEarlyRound(id, round) => stages(state, id)?.last_early_round = round,
+        Added::EarlyStage(id, stage) => stages(state, id)?.early.push(stage.into_stage()?),
         Added::KeptStages(id, kept) => job(state, id)?.kept_stages = kept.into_owned(),
         Added::Secrets(list, workers) => set_secrets(state, &list, workers)?,
         Added::KeptKeys(keys) => state.kept_keys = keys.into_owned(),
@@ -369,4 +405,8 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
 
 fn job(state: &mut State, id: JobId) -> Option<&mut Job> {
     state.jobs.get_mut(&id).map(Arc::make_mut)
+}
+
+fn stages(state: &mut State, id: JobId) -> Option<&mut Stages> {
+    Some(&mut job(state, id)?.active_mut()?.stages)
 }

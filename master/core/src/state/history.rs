@@ -32,18 +32,21 @@ pub struct History {
 
 impl History {
     /// Adds a finished round. Metrics with new names are dropped when there are too many names.
-    pub(crate) fn push(&mut self, id: RoundId, elapsed_ms: u64, metrics: &Metrics) {
+    pub(crate) fn add(&mut self, id: RoundId, elapsed_ms: u64, metrics: &Metrics) {
         let metrics: Vec<(u16, Metric)> = metrics
             .iter()
             .filter_map(|(name, metric)| Some((self.name(name)?, *metric)))
             .collect();
         self.metrics += metrics.len();
-        self.rows.push_back(Row {
+        let row = Row {
             step: id.step,
             round: id.round,
             elapsed_ms,
             metrics,
-        });
+        };
+        // A later stage may have finished first.
+        let is_before = |row: &Row| (row.step, row.round) <= (id.step, id.round);
+        self.rows.insert(self.rows.partition_point(is_before), row);
         while self.rows.len() > ROUNDS_SHOWN_MAX || self.metrics > METRICS_KEPT_MAX {
             let oldest = self.rows.pop_front();
             self.metrics -= oldest.map_or(0, |oldest| oldest.metrics.len());
@@ -114,7 +117,7 @@ mod tests {
             round,
         };
         let metric = |number: usize| (format!("m{number}"), Metric::from(number as f64));
-        history.push(id, 7, &names.map(metric).collect());
+        history.add(id, 7, &names.map(metric).collect());
     }
 
     #[test]

@@ -15,7 +15,7 @@
 //! back to the plan.
 //!
 //! If a step has no close, the job goes from work directly to the next step or to the commit. If a
-//! block of the round's output is lost, a close goes back to work. Only the current round has task
+//! block of the round's output is lost, a close goes back to work. Only open rounds have task
 //! tables. Earlier rounds leave their output, their broadcast and a line in the history.
 //!
 //! A thousand ended jobs must stay small, so only the last few that failed keep their tables.
@@ -100,7 +100,7 @@ pub struct Active {
     /// The current phase.
     pub phase: Phase,
     /// The current round.
-    round: Round,
+    pub(super) round: Round,
     /// The commit task. Never granted if the output is a dataset.
     pub commit: TaskTable,
     /// The round's output so far, if it writes into a dataset.
@@ -304,16 +304,17 @@ impl Active {
 
     /// Returns the outputs that it writes into and that are not datasets yet.
     pub(crate) fn outputs(&self) -> impl Iterator<Item = DatasetId> {
-        let output = self.output.as_ref().map(|output| output.dataset);
-        output.into_iter().chain(self.close_output)
+        let outputs = self.round_outputs().map(|output| output.dataset);
+        outputs.chain(self.close_output)
     }
 
-    /// Returns the table that contains a task, if the task belongs to the current round.
+    /// Returns the table that contains a task, if the task belongs to an open round.
     #[must_use]
     pub fn table(&self, task: TaskId) -> Option<&TaskTable> {
         let round = self.round();
         if task.round != round.id {
-            return None;
+            let early = self.open_round(task.round)?.round;
+            return (task.kind == TaskKind::Reduce).then_some(&early.reduces);
         }
         match task.kind {
             TaskKind::Plan => Some(&round.planning),
@@ -327,7 +328,8 @@ impl Active {
 
     pub(crate) fn table_mut(&mut self, task: TaskId) -> Option<&mut TaskTable> {
         if task.round != self.round().id {
-            return None;
+            let early = self.open_round_mut(task.round)?.round;
+            return (task.kind == TaskKind::Reduce).then_some(&mut early.reduces);
         }
         match task.kind {
             TaskKind::Plan => Some(&mut self.round_mut().planning),
@@ -358,41 +360,19 @@ impl Active {
             .is_some_and(|table| table.is_live(attempt.task.index, attempt.number, worker))
     }
 
-    /// Returns the highest attempt number of the current round.
+    /// Returns the highest attempt number of the open rounds.
     pub(crate) fn highest_number(&self) -> u16 {
-        let round = self.round();
-        [
-            &round.planning,
-            &round.maps,
-            &round.reduces,
-            &round.close,
-            &self.commit,
-        ]
-        .into_iter()
-        .map(TaskTable::highest_granted)
-        .fold(0, u16::max)
+        let numbers = self.tables().map(|(.., table)| table.highest_granted());
+        numbers.fold(0, u16::max)
     }
 
     /// Returns all granted attempts.
     #[must_use]
     pub fn live(&self) -> Vec<(AttemptId, WorkerEpoch)> {
-        let round = self.round();
-        let tables = [
-            (TaskKind::Plan, &round.planning),
-            (TaskKind::Map, &round.maps),
-            (TaskKind::Reduce, &round.reduces),
-            (TaskKind::Close, &round.close),
-            (TaskKind::Commit, &self.commit),
-        ];
-        tables
-            .into_iter()
-            .flat_map(|(kind, table)| {
+        self.tables()
+            .flat_map(|(round, kind, table)| {
                 table.running().map(move |(index, running)| {
-                    let task = TaskId {
-                        round: round.id,
-                        kind,
-                        index,
-                    };
+                    let task = TaskId { round, kind, index };
                     let number = running.number;
                     (AttemptId { task, number }, running.worker)
                 })
@@ -410,7 +390,7 @@ impl Active {
     /// Returns true if a task could be granted now.
     #[must_use]
     pub fn has_grantable(&self) -> bool {
-        let round = self.round();
+        let round = self.round_to_grant();
         match self.phase {
             Phase::Plan => round.planning.next_idle(0).is_some(),
             Phase::Work => {

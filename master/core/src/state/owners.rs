@@ -74,7 +74,7 @@ impl Usage {
         Self {
             jobs: 1,
             running: active.running,
-            tasks: u64::from(round.maps.len()) + u64::from(round.reduces.len()),
+            tasks: u64::from(round.maps.len()) + u64::from(active.reduce_counts().total),
             spec_bytes: u64::from(job.spec_bytes),
             slots: job.slots_held(),
         }

@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{Counters, counters};
 use vivat_shared::compat::{self, Figures, MAY_BE_VISIBLE};
 use vivat_shared::details::{Detail, Details, KeyedRequest, Scope, StoreGivenUp};
-use vivat_shared::ids::{JobId, TaskKind};
+use vivat_shared::ids::{JobId, TaskId, TaskKind};
 use vivat_shared::job::StepKind;
 use vivat_shared::limits::{COUNTERS_MAX, NAME_BYTES_MAX};
 use vivat_shared::run_time::RunReport;
 
-use super::{FinishedStage, Job, Life, State};
+use super::{Active, FinishedStage, Job, Life, State};
 use crate::level::Level;
 
 /// What a job keeps beside its counters. It stays empty below `Level::V0_5`.
@@ -69,6 +69,16 @@ impl Reported {
         let details = std::mem::take(&mut self.current.reduces);
         self.current.others.merge(&details);
         details
+    }
+
+    /// Takes the details of an early stage whose turn has come.
+    pub(crate) fn continue_stage(&mut self, details: Details) {
+        self.current.reduces = details;
+    }
+
+    /// Takes the details of an early stage that has ended.
+    pub(crate) fn add_early_stage(&mut self, details: &Details) {
+        self.current.others.merge(details);
     }
 
     /// Ends a survey. Its tasks were not in vain, so they never count as discarded.
@@ -135,6 +145,7 @@ impl Job {
     pub fn details(&self) -> Details {
         let mut all = self.reported.details();
         all.merge(&compat::details_from_counters(&self.counters));
+        all.extend(self.active().into_iter().flat_map(Active::early_tasks));
         all
     }
 
@@ -170,7 +181,7 @@ impl Job {
     pub(crate) fn add_report(
         &mut self,
         level: Level,
-        kind: TaskKind,
+        task: TaskId,
         counters: &Counters,
         run: &RunReport,
     ) {
@@ -186,10 +197,15 @@ impl Job {
         round.first_inputs_failed = round
             .first_inputs_failed
             .saturating_add(run.first_inputs_failed);
-        let details = if kind == TaskKind::Reduce {
+        let early = match &mut self.life {
+            Life::Active(active) => &mut active.stages.early[..],
+            Life::Ended(_) => &mut [],
+        };
+        let details = if task.kind == TaskKind::Reduce {
             round.query_tasks += u64::from(is_query);
-            &mut round.reduces
-        } else if kind == TaskKind::Plan {
+            let stage = early.iter_mut().find(|stage| stage.round.id == task.round);
+            stage.map_or(&mut round.reduces, |stage| &mut stage.details)
+        } else if task.kind == TaskKind::Plan {
             &mut round.plan
         } else {
             &mut round.others

@@ -25,7 +25,7 @@ pub struct SumsBefore {
 /// What is kept for a retry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resume {
-    /// The round that did not end.
+    /// The round that did not end, or the one after all early stages.
     pub round: RoundId,
     /// The datasets that the job's inputs name, in their order. The retry reads them again, if they
     /// still exist.
@@ -60,8 +60,11 @@ impl Resume {
         uploads: BTreeSet<DatasetId>,
     ) -> Self {
         let copies = active.phase == Phase::Commit && active.written.is_some();
+        let mut round = active.last_begun_round();
+        // An early stage may have finished, and its line in the history stays.
+        round.round += u32::from(round != active.round().id);
         Self {
-            round: active.round().id,
+            round,
             datasets: job.datasets.clone(),
             side_datasets: job.side_datasets.clone(),
             handed_on: active.handed_on.clone(),

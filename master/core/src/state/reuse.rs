@@ -86,11 +86,11 @@ impl Job {
         self.reuse.kept.as_deref()
     }
 
-    /// Returns an output that is not a dataset yet: that of its current round or of its kept tasks.
+    /// Returns an output that is not a dataset yet: that of an open round or of its kept tasks.
     pub(crate) fn output(&self, dataset: DatasetId) -> Option<&DatasetOutput> {
-        let current = self.active().and_then(|active| active.output.as_ref());
+        let current = self.active().into_iter().flat_map(Active::round_outputs);
         let kept = self.kept_tasks().and_then(|kept| kept.output.as_ref());
-        let mut outputs = current.into_iter().chain(kept);
+        let mut outputs = current.chain(kept);
         outputs.find(|output| output.dataset == dataset)
     }
 
@@ -102,9 +102,12 @@ impl Job {
             .as_mut()
             .and_then(|kept| kept.output.as_mut());
         let current = match &mut self.life {
-            Life::Active(active) => active.output.as_mut(),
+            Life::Active(active) => Some(active.open_rounds_mut()),
             Life::Ended(_) => None,
         };
-        current.into_iter().chain(kept).find(is_it)
+        let open = current.into_iter().flatten();
+        open.filter_map(|open| open.output.as_mut())
+            .chain(kept)
+            .find(is_it)
     }
 }

@@ -39,7 +39,7 @@ impl Job {
             return 0;
         };
         let maps = active.round().maps.running_tasks();
-        let reduces = active.round().reduces.running_tasks();
+        let reduces: u32 = active.rounds().map(|it| it.reduces.running_tasks()).sum();
         if maps == 0 && reduces == 0 {
             return 0;
         }

@@ -11,7 +11,7 @@ use vivat_shared::stage::{PlanIdentity, StageOutline, StageSpec, StagedPlan, met
 use vivat_shared::view::{RELEASE_LABEL, RoundView};
 
 use super::job::{Active, Job, StoredBroadcast};
-use super::{State, Worker};
+use super::{EarlyStage, OpenRound, State, Worker};
 use crate::level::Level;
 
 /// The stages of a step. They are empty if it has none, before its plan, and after its last stage.
@@ -32,6 +32,13 @@ pub struct Stages {
     pub(crate) identity: Option<PlanIdentity>,
     #[serde(skip)]
     pub(crate) release: PlanRelease,
+    /// The stages that run before their turn, in their order. Snapshots have this and the next
+    /// field in their list of added fields.
+    #[serde(skip)]
+    pub(crate) early: Vec<EarlyStage>,
+    /// The highest round that has begun early, or 0.
+    #[serde(skip)]
+    pub(crate) last_early_round: u32,
 }
 
 /// The release of the worker that made a query's plan. Workers of another release cannot run it.
@@ -70,6 +77,18 @@ impl Stages {
             .is_some_and(|identity| identity.is_survey)
     }
 
+    /// Returns the stage that a round is, with its number.
+    pub(crate) fn in_round(&self, round: RoundId) -> Option<(u32, &StageSpec)> {
+        let number = round.round.checked_sub(self.first_round)?;
+        Some((number, self.planned.get(number as usize)?))
+    }
+
+    /// Removes the early stage of this round.
+    pub(crate) fn take_early(&mut self, round: RoundId) -> Option<EarlyStage> {
+        let at = self.early.iter().position(|it| it.round.id == round)?;
+        Some(self.early.remove(at))
+    }
+
     /// Returns the key under which a stage is kept.
     pub(crate) fn key(&self, stage: u32) -> Option<u64> {
         self.identity.as_ref()?.keys.get(stage as usize).copied()
@@ -92,13 +111,15 @@ impl Active {
     /// Returns the stage that its current round is, with its number.
     #[must_use]
     pub fn stage(&self) -> Option<(u32, &StageSpec)> {
-        let number = self.round().id.round.checked_sub(self.stages.first_round)?;
-        Some((number, self.stages.planned.get(number as usize)?))
+        self.stages.in_round(self.round().id)
     }
 
-    /// Returns the figures of the finished tasks of the stage that its current round is.
-    pub(crate) fn stage_metrics(&self, level: Level) -> Option<Metrics> {
-        let (round, (stage, _)) = (self.round(), self.stage()?);
+    /// Returns the figures of the finished tasks of the stage that an open round is.
+    pub(crate) fn stage_metrics(&self, id: RoundId, level: Level) -> Option<Metrics> {
+        let OpenRound {
+            round, run_times, ..
+        } = self.open_round(id)?;
+        let (stage, _) = self.stages.in_round(id)?;
         let sum =
             |of: fn(&PartOutput) -> u64| round.outputs.iter().map(of).fold(0, u64::saturating_add);
         let mut counts = vec![
@@ -112,7 +133,7 @@ impl Active {
 
         if level >= Level::V0_4 {
             let counter = |name: &str| round.repeats.reduce_counters.get(name).copied();
-            let ran_ms = self.run_times.sorted_ms(TaskKind::Reduce);
+            let ran_ms = run_times.sorted_ms(TaskKind::Reduce);
             // Of two tasks, the faster one is the median, so that skew shows.
             let median_ms = ran_ms.get(ran_ms.len().saturating_sub(1) / 2);
             let measured = [
@@ -182,14 +203,22 @@ impl Job {
 }
 
 impl State {
+    /// Returns how many tasks a stage gets, by the size of the inputs that it reads by partition.
+    pub(crate) fn tasks_of(&self, stages: &Stages, stage: &StageSpec) -> u32 {
+        let inputs = stage.inputs.iter().filter(|input| !input.is_whole);
+        let datasets = inputs.filter_map(|input| stages.written.get(&input.stage));
+        let sealed = datasets.filter_map(|it| self.directory.get(*it)?.sealed.as_ref());
+        stage.tasks(sealed.fold(0, |sum, sealed| sum.saturating_add(sealed.bytes)))
+    }
+
     /// Returns the stage that a job is in, with its figures so far.
     pub(crate) fn running_stage(&self, job: &Job) -> Option<RoundView> {
         let round = job.round_id();
         Some(RoundView {
             step: round.step,
             round: round.round,
-            metrics: job.active()?.stage_metrics(self.level)?,
-            elapsed_ms: self.timeline.round_elapsed_ms(job, self.age_ms)?,
+            metrics: job.active()?.stage_metrics(round, self.level)?,
+            elapsed_ms: self.timeline.round_elapsed_ms(job, round, self.age_ms)?,
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Which worker ran which attempt, and when. These rows are about finished rounds and ended jobs.
 //! The oldest are dropped when there are too many.
 //!
-//! The current round keeps its times in the columns of its task tables. Attempts that failed, were
+//! An open round keeps its times in the columns of its task tables. Attempts that failed, were
 //! killed, lost or repeated are in a separate, bounded list. When the round is over, both become
 //! rows here and the tables are dropped.
 
@@ -16,6 +16,7 @@ use vivat_shared::timeline::{AttemptEnd, AttemptSpan, Election, KillReason, Lead
 
 use super::clock::ClockMarks;
 use super::job::{Active, Job};
+use super::open_rounds::OpenRound;
 use super::outages::Outages;
 use crate::limits::{LEADER_CHANGES_MAX, TASK_INPUT_BYTES_MAX, TASK_INPUTS_MAX, TIMELINE_ROWS_MAX};
 
@@ -79,8 +80,8 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    pub(crate) fn has_lost_output(self, active: &Active) -> bool {
-        let table = active.table(self.in_round(active.round().id).attempt.task);
+    pub(crate) fn has_lost_output(self, active: &Active, round: RoundId) -> bool {
+        let table = active.table(self.in_round(round).attempt.task);
         self.end == SpanEnd::Accepted && table.and_then(|it| it.accepted(self.index)).is_none()
     }
 
@@ -245,8 +246,9 @@ impl Timeline {
     /// order of rows no longer changes.
     pub(crate) fn spans<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = AttemptSpan> + 'a {
         let current = job.active().into_iter().flat_map(|active| {
-            let round = active.round().id;
-            let ended = ended_spans(active).map(move |span| span.in_round(round));
+            let ended = active.open_rounds().flat_map(move |open| {
+                ended_spans(active, open).map(move |span| span.in_round(open.round.id))
+            });
             ended.chain(running_spans(active))
         });
         let clock = self.outages.clock(job);
@@ -269,9 +271,9 @@ impl Timeline {
         )
     }
 
-    /// Returns the real time from the beginning of a job's current round until the age `age_ms`.
-    pub(crate) fn round_elapsed_ms(&self, job: &Job, age_ms: u64) -> Option<u64> {
-        let began_age_ms = job.active()?.round().began_age_ms;
+    /// Returns the real time from the beginning of an open round until the age `age_ms`.
+    pub(crate) fn round_elapsed_ms(&self, job: &Job, round: RoundId, age_ms: u64) -> Option<u64> {
+        let began_age_ms = job.active()?.open_round(round)?.round.began_age_ms;
         // A job's own times end after 49 days, so only the missed time comes from them.
         let [from_ms, until_ms] = [began_age_ms, age_ms].map(|age| job.since_submission_ms(age));
         let real_ms = self.outages.clock(job).between_ms(from_ms, until_ms);
@@ -318,22 +320,25 @@ const KINDS: [TaskKind; 5] = [
     TaskKind::Commit,
 ];
 
-/// Returns the ended attempts of the current round: first the accepted ones by task, then the
-/// others.
-pub(crate) fn ended_spans(active: &Active) -> impl Iterator<Item = Span> + '_ {
+/// Returns the ended attempts of an open round: first the accepted ones by task, then the others.
+pub(crate) fn ended_spans<'a>(
+    active: &'a Active,
+    open: OpenRound<'a>,
+) -> impl Iterator<Item = Span> + 'a {
     let accepted = KINDS.into_iter();
-    let accepted = accepted.flat_map(move |kind| accepted_spans(active, kind, 0..u32::MAX));
-    accepted.chain(active.mishaps.iter().copied())
+    let accepted = accepted.flat_map(move |kind| accepted_spans(active, open, kind, 0..u32::MAX));
+    accepted.chain(open.mishaps.iter().copied())
 }
 
-/// Returns the accepted attempts of some tasks of the current round.
-pub(crate) fn accepted_spans(
-    active: &Active,
+/// Returns the accepted attempts of some tasks of an open round.
+pub(crate) fn accepted_spans<'a>(
+    active: &'a Active,
+    open: OpenRound<'a>,
     kind: TaskKind,
     tasks: Range<u32>,
-) -> impl Iterator<Item = Span> + '_ {
+) -> impl Iterator<Item = Span> + 'a {
     let first = TaskId {
-        round: active.round().id,
+        round: open.round.id,
         kind,
         index: 0,
     };
@@ -341,7 +346,7 @@ pub(crate) fn accepted_spans(
     let until = tasks.end.min(table.map_or(0, super::TaskTable::len));
     (tasks.start..until).filter_map(move |index| {
         let (running, began_ms, ended_ms) = table?.accepted_times(index)?;
-        let ran_on = active.round().ran_on.get(&index);
+        let ran_on = open.round.ran_on.get(&index);
         let ran_on = ran_on.filter(|_| kind == TaskKind::Map);
         Some(Span {
             kind,
@@ -351,7 +356,7 @@ pub(crate) fn accepted_spans(
             began_ms,
             ended_ms,
             end: SpanEnd::Accepted,
-            time: active.run_times.get(kind, index),
+            time: open.run_times.get(kind, index),
         })
     })
 }
@@ -361,21 +366,24 @@ pub(crate) fn map_spans(
     active: &Active,
     maps: Range<u32>,
 ) -> impl Iterator<Item = AttemptSpan> + '_ {
-    let round = active.round().id;
-    accepted_spans(active, TaskKind::Map, maps).map(move |span| span.in_round(round))
+    active.open_rounds().flat_map(move |open| {
+        accepted_spans(active, open, TaskKind::Map, maps.clone())
+            .map(move |span| span.in_round(open.round.id))
+    })
 }
 
-/// Returns the attempts of the current round that [`map_spans`] does not return.
+/// Returns the attempts of the open rounds that [`map_spans`] does not return.
 pub(crate) fn other_spans(active: &Active) -> impl Iterator<Item = AttemptSpan> + '_ {
-    let round = active.round().id;
-    let kinds = KINDS.into_iter().filter(|kind| *kind != TaskKind::Map);
-    let accepted = kinds.flat_map(move |kind| accepted_spans(active, kind, 0..u32::MAX));
-    let ended = accepted.chain(active.mishaps.iter().copied());
-    let ended = ended.map(move |span| span.in_round(round));
+    let ended = active.open_rounds().flat_map(move |open| {
+        let kinds = KINDS.into_iter().filter(|kind| *kind != TaskKind::Map);
+        let accepted = kinds.flat_map(move |kind| accepted_spans(active, open, kind, 0..u32::MAX));
+        let ended = accepted.chain(open.mishaps.iter().copied());
+        ended.map(move |span| span.in_round(open.round.id))
+    });
     ended.chain(running_spans(active))
 }
 
-/// Returns the attempts of the current round that have not ended.
+/// Returns the attempts of the open rounds that have not ended.
 pub(crate) fn running_spans(active: &Active) -> impl Iterator<Item = AttemptSpan> + '_ {
     active.live().into_iter().map(|(attempt, worker)| {
         let began_ms = active

@@ -242,14 +242,13 @@ impl<'a> Row<'a> {
 /// Returns the numbers of running and of idle tasks. Reduces need no slot while maps are left.
 fn current_tasks(active: &Active) -> (u64, u64) {
     let round = active.round();
-    let table = match active.phase {
-        Phase::Plan => &round.planning,
-        Phase::Work if round.maps.all_completed() => &round.reduces,
-        Phase::Work => &round.maps,
-        Phase::Close => &round.close,
-        Phase::Commit => &active.commit,
+    let counts = match active.phase {
+        Phase::Plan => round.planning.counts(),
+        Phase::Work if round.maps.all_completed() => active.reduce_counts(),
+        Phase::Work => round.maps.counts(),
+        Phase::Close => round.close.counts(),
+        Phase::Commit => active.commit.counts(),
     };
-    let counts = table.counts();
     (counts.running.into(), counts.idle.into())
 }
 

@@ -45,13 +45,12 @@ fn ready_tasks(active: &Active) -> u64 {
     match active.phase {
         Phase::Plan | Phase::Close | Phase::Commit => 0,
         Phase::Work => {
-            let round = active.round();
-            let table = if round.maps.all_completed() {
-                &round.reduces
+            let maps = &active.round().maps;
+            let counts = if maps.all_completed() {
+                active.reduce_counts()
             } else {
-                &round.maps
+                maps.counts()
             };
-            let counts = table.counts();
             u64::from(counts.idle) + u64::from(counts.running)
         }
     }

@@ -240,7 +240,7 @@ fn return_wait(state: &State, job: &Job, active: &Active, next: TaskId) -> Strin
 
 /// Returns the task that the scheduler would place next.
 fn next_task(state: &State, job: &Job, active: &Active) -> Option<TaskId> {
-    let round = active.round();
+    let round = active.round_to_grant();
     let (kind, index) = match active.phase {
         Phase::Plan => (TaskKind::Plan, round.planning.next_idle(0)?),
         Phase::Close => (TaskKind::Close, round.close.next_idle(0)?),

@@ -225,7 +225,7 @@ impl World {
         let worker = self.some_worker(dice);
         let outputs = self.state().jobs().filter_map(Job::active);
         let outputs = outputs
-            .filter_map(|active| active.output.as_ref())
+            .flat_map(|active| active.open_rounds().filter_map(|open| open.output))
             .flat_map(|output| output.parts.values().flatten())
             .map(|block| block.summary.id);
         let datasets = self.state().directory().iter().flat_map(|known| {
@@ -354,7 +354,7 @@ impl World {
     /// Returns the outcome of a reduce attempt, with blocks if it writes into a dataset.
     pub fn reduced(&self, attempt: AttemptId, worker: WorkerEpoch, size: u16) -> Outcome {
         let active = self.state().job(attempt.job()).and_then(Job::active);
-        let Some(output) = active.and_then(|active| active.output.as_ref()) else {
+        let Some(output) = active.and_then(|it| it.open_round(attempt.task.round)?.output) else {
             return build::reduced(u64::from(size), Vec::new());
         };
         let others = [worker.worker.0, u32::from(size) + 1];
@@ -410,6 +410,12 @@ impl World {
             }
             if active.stage().is_some_and(|(number, _)| number > 0) {
                 reached.push("stage passed");
+            }
+            if active.open_rounds().count() > 1 {
+                reached.push("stage begun early");
+            }
+            if job.history.rounds().any(|it| it > (now.step, now.round)) {
+                reached.push("stage finished early");
             }
             if !active.stages.reasons.is_empty() {
                 reached.push("planned again");

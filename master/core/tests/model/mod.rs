@@ -119,6 +119,8 @@ fn random_sequences_reach_every_kind_of_event_and_every_end() {
         "segments moved",
         "stage kept",
         "stage passed",
+        "stage begun early",
+        "stage finished early",
         "step passed",
         "survey finished",
         "task idle",

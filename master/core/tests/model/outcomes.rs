@@ -89,7 +89,7 @@ impl World {
 
     fn staged(&self, attempt: AttemptId, worker: WorkerEpoch, size: u16) -> Outcome {
         // The last one reads a later stage, and must be refused.
-        let stages = ["2", "1,1/0", "2,4m/0,1/0w/1", "1,1,2m/1", "1/1,1"];
+        let stages = ["2", "1,1/0", "2,2,4m/0,1/1w,1/2/3", "1,1,2m/1", "1/1,1"];
         let active = self.state().job(attempt.job()).and_then(Job::active);
         let plan = match active.and_then(|active| active.close_output) {
             Some(dataset) if size % 2 == 1 => {
@@ -99,7 +99,7 @@ impl World {
             Some(_) | None => ClosedBroadcast::Inline(vec![7]),
         };
         // Plans share some of their stages, under other numbers.
-        let keys = ["1", "1,2", "3,4,5", "3,1,6", "1,2"][usize::from(size)];
+        let keys = ["1", "1,2", "3,4,5,7,8", "3,1,6", "1,2"][usize::from(size)];
         let may_keep = self.state().level() >= Level::V0_5 && !self.now_ms.is_multiple_of(11);
         let identity =
             may_keep.then(|| build::identity(keys, size == 0 && self.now_ms.is_multiple_of(2)));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use vivat_core::command::{Command, Grant, Reply};
-use vivat_core::state::Job;
+use vivat_core::state::{Job, Round};
 use vivat_core::{drain, placement};
 use vivat_shared::attempt::Outcome;
 use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerEpoch};
@@ -47,7 +47,12 @@ impl World {
         self.state().job(job)?.active()?.stage()?;
         loop {
             let active = self.state().job(job)?.active()?;
-            let (round, is_inner) = (active.round(), active.is_inner_stage());
+            let is_waiting = |round: &&Round| round.reduces.next_idle(0).is_some();
+            let latest = active.rounds().filter(is_waiting).last();
+            let round = latest
+                .filter(|_| dice[0] % 2 == 1)
+                .unwrap_or(active.round());
+            let is_inner = active.is_inner_stage();
             let (kind, index) = match active.stage() {
                 Some(_) => (TaskKind::Reduce, round.reduces.next_idle(0)?),
                 None => (TaskKind::Plan, 0),

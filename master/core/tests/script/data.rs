@@ -109,7 +109,7 @@ impl Runner {
         words: &Words<'_>,
     ) -> Vec<ReplicatedBlock> {
         let active = self.state().job(attempt.job()).and_then(|job| job.active());
-        let output = active.and_then(|active| active.output.as_ref());
+        let output = active.and_then(|active| active.open_round(attempt.task.round)?.output);
         let dataset = output.map_or(DatasetId(0), |output| output.dataset);
         let blocks =
             (0..).map(|number| output_block(dataset, attempt.task.index, attempt.number, number));

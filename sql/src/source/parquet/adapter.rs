@@ -26,7 +26,6 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapterFactory};
 
 use super::footer::DISPLAY;
-use super::roles::WithRole;
 use crate::source::Refusal;
 use crate::types::{conform, contains, counterpart, path_to};
 
@@ -66,9 +65,7 @@ struct Located {
 impl PhysicalExprAdapter for Adapter {
     fn rewrite(&self, expr: ExprRef) -> Result<ExprRef> {
         let rewritten = expr.transform_down(|expr| {
-            let replacement = if let Some(WithRole { role, condition }) = expr.downcast_ref() {
-                Some(role.give(self.rewrite(condition.clone())?))
-            } else if let Some(located) = self.locate(&expr)? {
+            let replacement = if let Some(located) = self.locate(&expr)? {
                 Some(self.read(located)?)
             } else {
                 self.test_without_nan(&expr)?

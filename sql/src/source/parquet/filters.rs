@@ -1,4 +1,4 @@
-//! Decides whether a scan of Parquet filters its rows itself.
+//! Decides whether DataFusion's scan of Parquet filters its rows itself.
 //!
 //! Then it decodes the columns of its conditions first, and the others only for rows that pass.
 //! That pays if the others are most of the work. The operators above test all rows again.

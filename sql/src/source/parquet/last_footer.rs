@@ -1,7 +1,7 @@
 //! Keeps the footer that a scan of a table has decoded last, for the other scans of the same plan.
 //!
 //! The footer of a large file takes as long to decode as a million values. Each task of its scan
-//! needs it, and a task that probes needs it twice.
+//! needs it.
 
 use std::sync::Arc;
 

@@ -1,15 +1,15 @@
 //! Parquet. DataFusion decodes it and skips columns, row groups and pages. This module gives it the
-//! bytes, a corrected footer, and an adapter from each file's columns to the table's.
+//! bytes, a corrected footer, and an adapter from each file's columns to the table's. The scans of
+//! stages decode most files in [`flat`].
 
 mod adapter;
 mod ahead;
 mod counted;
 mod filters;
+pub(super) mod flat;
 mod footer;
 mod int96;
 mod last_footer;
-mod probe;
-mod roles;
 mod rows;
 mod statistics;
 
@@ -45,7 +45,6 @@ pub(super) use self::filters::with_hints;
 pub(super) use self::int96::FarTimes;
 pub(super) use self::last_footer::LastFooter;
 use self::last_footer::SharedFooter;
-pub(super) use self::probe::Probe;
 pub(super) use self::rows::open;
 pub(super) use self::statistics::MergedStatistics;
 
@@ -149,36 +148,18 @@ impl ParquetFileReaderFactory for Readers {
         _: Option<usize>,
         _: &ExecutionPlanMetricsSet,
     ) -> Result<Box<dyn AsyncFileReader + Send>> {
-        let Opened {
-            split,
-            notes,
-            mapping,
-            failure,
-            row_count,
-            ..
-        } = Opened::from_entry(&entry)?;
-        if let Some(failure) = failure {
+        let opened = Opened::from_entry(&entry)?;
+        if let Some(failure) = opened.failure {
             return Err(DataFusionError::Execution(failure));
         }
-        if let Some(rows) = row_count {
+        if let Some(rows) = opened.row_count {
             return Ok(Box::new(counted::CountedFile { rows }));
         }
-        let (later, file) = (LaterGroups::new(&split), split.whole);
-        // A task has already asked a store for the footer, and must not wait for another's answer.
-        let decoded = match entry.extension::<Named>() {
-            Some(named) if !file.file.origin.is_remote() => named.last_footer.place(named.number),
-            Some(_) | None => Arc::default(),
-        };
-        Ok(Box::new(Reader {
-            decoded,
-            file,
-            notes,
-            mapping,
-            later,
-            local: None,
-        }))
+        Ok(Box::new(Reader::for_split(&entry, opened)))
     }
 }
+
+type Fetch = BoxFuture<'static, Result<Vec<Bytes>, ParquetError>>;
 
 struct Reader {
     file: WholeFile,
@@ -202,6 +183,23 @@ impl Reader {
         }
     }
 
+    fn for_split(entry: &PartitionedFile, opened: Opened) -> Self {
+        let (later, file) = (LaterGroups::new(&opened.split), opened.split.whole);
+        // A task has already asked a store for the footer, and must not wait for another's answer.
+        let decoded = match entry.extension::<Named>() {
+            Some(named) if !file.file.origin.is_remote() => named.last_footer.place(named.number),
+            Some(_) | None => Arc::default(),
+        };
+        Self {
+            decoded,
+            file,
+            notes: opened.notes,
+            mapping: opened.mapping,
+            later,
+            local: None,
+        }
+    }
+
     /// Returns the footer as it is stored, and the columns of the file.
     fn footer(
         &mut self,
@@ -219,15 +217,33 @@ impl Reader {
             })
     }
 
-    fn read_local(&mut self, ranges: Vec<Range<u64>>) -> Result<Vec<Bytes>, EngineError> {
+    fn read_local(&mut self, range: Range<u64>) -> Result<Bytes, ParquetError> {
+        let failed = |error| ParquetError::General(self.notes.keep(error));
         let reader = match &mut self.local {
             Some(reader) => reader,
-            None => self.local.insert(self.file.open()?),
+            None => self.local.insert(self.file.open().map_err(failed)?),
         };
-        ranges
+        Ok(self
+            .file
+            .read(reader.as_mut(), range)
+            .map_err(failed)?
+            .into())
+    }
+
+    /// Returns `None` for a file of this machine.
+    fn fetch_unless_local(&self, ranges: Vec<Range<u64>>) -> Option<Fetch> {
+        if self.file.file.origin.is_local() {
+            return None;
+        }
+        let (file, notes) = (self.file.clone(), self.notes.clone());
+        let each = ranges
             .into_iter()
-            .map(|range| self.file.read(reader.as_mut(), range).map(Bytes::from))
-            .collect()
+            .map(move |range| file.bytes(range).map(Bytes::from));
+        Some(Box::pin(async move {
+            let read = on_thread(|| each.collect::<Result<_, _>>()).await;
+            read.map_err(|error| ParquetError::General(error.to_string()))?
+                .map_err(|error| ParquetError::General(notes.keep(error)))
+        }))
     }
 
     async fn stored_footer(
@@ -262,17 +278,12 @@ impl AsyncFileReader for Reader {
         let read = async move {
             let file = self.file.clone();
             self.later.take_if(|later| later.announce(&file, &ranges));
-            let read = if file.file.origin.is_local() {
-                Ok(self.read_local(ranges))
-            } else {
-                let each = ranges
-                    .into_iter()
-                    .map(move |range| file.bytes(range).map(Bytes::from));
-                on_thread(|| each.collect::<Result<_, _>>()).await
+            let read = match self.fetch_unless_local(ranges.clone()) {
+                Some(fetch) => fetch.await,
+                None => ranges.into_iter().map(|it| self.read_local(it)).collect(),
             };
             self.notes.decoding(&self.file.file.display);
-            read.map_err(|error| ParquetError::General(error.to_string()))?
-                .map_err(|error| ParquetError::General(self.notes.keep(error)))
+            read
         };
         read.boxed()
     }

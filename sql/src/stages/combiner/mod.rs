@@ -1,16 +1,18 @@
-//! Combines the rows of a task before their exchange, if their [keys] are short.
+//! Combines the rows of a task before their exchange, if their [keys] have simple types.
 //!
 //! DataFusion's partial aggregate takes keys of any type, and spends half of a simple query on
 //! finding their groups. This one only finds groups in another way, and has DataFusion's
-//! accumulators. A partial aggregate may give a group several times. So at a long key, or if groups
-//! are too many, it gives what it has, and leaves the remaining rows to DataFusion.
+//! accumulators. A partial aggregate may give a group several times. So if two keys have one hash,
+//! if memory is short, or if few rows share a group, it gives what it has, and leaves the remaining
+//! rows to DataFusion.
 
+mod kept;
 mod keys;
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, RecordBatch, UInt32Array};
-use datafusion::arrow::compute::{concat, take};
+use datafusion::arrow::array::{RecordBatch, UInt32Array};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
@@ -22,14 +24,17 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use self::kept::KeptKeys;
 use self::keys::{GroupNumbers, Numbered};
 use crate::leaf::{Leaf, resumed};
 use crate::probe::threshold;
 use crate::trees::{Plan, with_inputs};
-use crate::types::with_own_texts;
 
-/// A table with more groups would gain little, because it leaves the processor's caches.
-const GROUPS_MAX: usize = 200_000;
+/// A table with so many groups is full, because it leaves the processor's caches.
+const FULL_GROUPS: usize = 200_000;
+/// It still grows up to this, as long as at most this percentage of its rows are new groups.
+const GROUPS_MAX: usize = 2_000_000;
+const NEW_PERCENT_MAX: usize = 80;
 /// A full table with so many rows for each group is followed by a new one. Its keys are probably
 /// in order.
 const ROWS_PER_GROUP_MIN: usize = 3;
@@ -76,12 +81,15 @@ fn is_plain(aggregate: &AggregateExec) -> bool {
             .all(|call| call.groups_accumulator_supported() && call.order_bys().is_empty())
 }
 
-fn new_table(aggregate: &AggregateExec) -> Option<Box<dyn GroupNumbers>> {
-    let types: Vec<_> = aggregate.schema().fields()[..aggregate.group_expr().expr().len()]
+fn key_types(aggregate: &AggregateExec) -> Vec<DataType> {
+    aggregate.schema().fields()[..aggregate.group_expr().expr().len()]
         .iter()
         .map(|field| field.data_type().clone())
-        .collect();
-    keys::for_types(&types)
+        .collect()
+}
+
+fn new_table(aggregate: &AggregateExec) -> Option<Box<dyn GroupNumbers>> {
+    keys::for_types(&key_types(aggregate))
 }
 
 struct Combiner {
@@ -101,14 +109,16 @@ impl Combiner {
             if !groups.add(&batch)? {
                 break vec![batch];
             }
-            let is_full = groups.count >= threshold(GROUPS_MAX, 3);
-            let has_memory = groups.reserve().is_ok();
-            if is_full && has_memory && groups.rows >= groups.count * ROWS_PER_GROUP_MIN {
-                return Ok((groups.finish()?, Some(self)));
-            }
-            if is_full || !has_memory {
+            let (rows, count) = (groups.rows, groups.count);
+            let is_full = count >= threshold(FULL_GROUPS, 3);
+            if groups.reserve().is_err() || is_full && count * 100 > rows * NEW_PERCENT_MAX {
                 break Vec::new();
             }
+            let is_in_order = is_full && !groups.was_full && rows >= count * ROWS_PER_GROUP_MIN;
+            if is_in_order || count >= threshold(GROUPS_MAX, 6) {
+                return Ok((groups.finish()?, Some(self)));
+            }
+            groups.was_full = is_full;
         };
 
         let rest = resumed(self.aggregate.input(), refused, self.input);
@@ -122,9 +132,10 @@ struct Groups {
     aggregate: Arc<AggregateExec>,
     table: Box<dyn GroupNumbers>,
     accumulators: Vec<Box<dyn GroupsAccumulator>>,
-    /// For each column of the key, its values in the new groups of each batch.
-    keys: Vec<Vec<ArrayRef>>,
+    keys: Vec<KeptKeys>,
     key_bytes: usize,
+    /// It was full before the last batch.
+    was_full: bool,
     count: usize,
     rows: usize,
     batch_rows: usize,
@@ -141,8 +152,9 @@ impl Groups {
                 .iter()
                 .map(|call| call.create_groups_accumulator())
                 .collect::<Result<_>>()?,
-            keys: vec![Vec::new(); aggregate.group_expr().expr().len()],
+            keys: key_types(aggregate).iter().map(KeptKeys::new).collect(),
             key_bytes: 0,
+            was_full: false,
             count: 0,
             rows: 0,
             batch_rows: task.session_config().batch_size(),
@@ -150,18 +162,24 @@ impl Groups {
         })
     }
 
-    /// Returns false, and changes nothing, if the keys of the batch do not fit.
+    /// Returns false, and adds no row, if the keys of the batch do not fit. No batch may follow.
     fn add(&mut self, batch: &RecordBatch) -> Result<bool> {
         let keys =
             evaluate_expressions_to_arrays(&self.aggregate.group_expr().input_exprs(), batch)?;
         let Some(Numbered { groups, first_rows }) = self.table.number(&keys) else {
             return Ok(false);
         };
+        let first_rows = UInt32Array::from(first_rows);
+        for (column, kept) in keys.iter().zip(&mut self.keys) {
+            if !first_rows.is_empty() {
+                self.key_bytes += kept.add(column, &first_rows)?;
+            }
+            if !kept.agree(column, &groups) {
+                return Ok(false);
+            }
+        }
         self.rows += groups.len();
         self.count += first_rows.len();
-        if !first_rows.is_empty() {
-            self.keep_keys(&keys, &UInt32Array::from(first_rows))?;
-        }
 
         for (call, accumulator) in self
             .aggregate
@@ -173,15 +191,6 @@ impl Groups {
             accumulator.update_batch(&arguments, &groups, None, self.count)?;
         }
         Ok(true)
-    }
-
-    fn keep_keys(&mut self, columns: &[ArrayRef], rows: &UInt32Array) -> Result<()> {
-        for (column, kept) in columns.iter().zip(&mut self.keys) {
-            let values = with_own_texts(take(column, rows, None)?);
-            self.key_bytes += values.get_array_memory_size();
-            kept.push(values);
-        }
-        Ok(())
     }
 
     fn reserve(&self) -> Result<()> {
@@ -201,9 +210,8 @@ impl Groups {
             return Ok(stream::empty().boxed());
         }
         let mut columns = Vec::new();
-        for pieces in self.keys {
-            let pieces: Vec<&dyn Array> = pieces.iter().map(AsRef::as_ref).collect();
-            columns.push(concat(&pieces)?);
+        for kept in self.keys {
+            columns.push(kept.finish(count)?);
         }
         for mut accumulator in self.accumulators {
             columns.extend(accumulator.state(EmitTo::All)?);

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{
     Array, ArrayData, ArrayRef, AsArray, BinaryViewArray, LargeBinaryArray, LargeStringArray,
-    NullBufferBuilder, RecordBatch, RecordBatchOptions, make_array,
+    NullBufferBuilder, RecordBatch, RecordBatchOptions, StringViewBuilder, make_array,
 };
 use datafusion::arrow::buffer::{BooleanBuffer, Buffer, MutableBuffer, NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::{cast, concat};
@@ -321,6 +321,9 @@ impl Column {
             }
             Layout::Variable => {
                 let offsets = OffsetBuffer::from_lengths(lengths(&self.fixed));
+                if *data_type == DataType::Utf8View && !self.texts.is_ascii() {
+                    return views(&self.texts, &offsets, nulls.as_ref());
+                }
                 let texts = Buffer::from_vec(self.texts);
                 if data_type.is_string() {
                     Arc::new(LargeStringArray::try_new(offsets, texts, nulls)?)
@@ -331,6 +334,26 @@ impl Column {
         };
         Ok(cast(&array, data_type)?)
     }
+}
+
+/// Copying texts takes less time than Arrow's own check of characters beyond ASCII.
+fn views(
+    texts: &[u8],
+    offsets: &OffsetBuffer<i64>,
+    nulls: Option<&NullBuffer>,
+) -> Result<ArrayRef> {
+    let mut rest = simdutf8::basic::from_utf8(texts).map_err(|_| damaged())?;
+    let mut views = StringViewBuilder::with_capacity(offsets.len());
+    for (row, length) in offsets.lengths().enumerate() {
+        let text;
+        (text, rest) = rest.split_at_checked(length).ok_or_else(damaged)?;
+        views.append_option(
+            nulls
+                .is_none_or(|nulls| nulls.is_valid(row))
+                .then_some(text),
+        );
+    }
+    Ok(Arc::new(views.finish()))
 }
 
 fn nested_text_bytes(data: &ArrayData) -> usize {

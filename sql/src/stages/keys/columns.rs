@@ -72,36 +72,63 @@ pub(in crate::stages) fn origins(plan: &Plan, column: usize) -> Vec<Origin> {
     Vec::from_iter(column.map(|column| Origin { child: 0, column }))
 }
 
-/// Returns the column's own origin first, and then the keys of the other side that equal it.
-fn through_join(join: &HashJoinExec, column: usize) -> Option<Vec<Origin>> {
+/// Returns the further origins of a column of a join that keeps rows without a partner. If rows
+/// with some value are dropped there, the join may give other rows. But these have that value, or
+/// a null, so a later join on the column still drops them.
+pub(super) fn outer_origins(plan: &Plan, column: usize) -> Vec<Origin> {
+    let Some(join) = plan.downcast_ref::<HashJoinExec>() else {
+        return Vec::new();
+    };
+    let optional = match [0, 1].map(|side| drops_unmatched(join, side)) {
+        [true, false] => 0,
+        [false, true] => 1,
+        [true, true] | [false, false] => return Vec::new(),
+    };
+    let Some(own) = side_column(join, column).filter(|_| plan.fetch().is_none()) else {
+        return Vec::new();
+    };
+    if own.child == optional {
+        return vec![own];
+    }
+    equal_keys(join, own).collect()
+}
+
+/// Returns the column of a side that a column of a join is. A mark has none.
+fn side_column(join: &HashJoinExec, column: usize) -> Option<Origin> {
     let (left, right) = (join.left().schema(), join.right().schema());
     let column = join.projection.as_ref().map_or(column, |kept| kept[column]);
     let found = &build_join_schema(&left, &right, join.join_type()).1[column];
-    let child = match (found.side, join.join_type()) {
-        (JoinSide::None, _)
-        | (_, JoinType::Full)
-        | (JoinSide::Left, JoinType::Right)
-        | (JoinSide::Right, JoinType::Left) => return None,
-        _ if join.null_aware => return None,
-        (JoinSide::Left, _) => 0,
-        (JoinSide::Right, _) => 1,
+    let child = match found.side {
+        JoinSide::Left => 0,
+        JoinSide::Right => 1,
+        JoinSide::None => return None,
     };
-
     let column = found.index;
-    let needs_partner = [0, 1].map(|side| drops_unmatched(join, side)) == [true; 2];
-    let equal = join.on().iter().filter_map(|(left, right)| {
+    Some(Origin { child, column })
+}
+
+/// Returns the keys of the other side with which a join compares a column.
+fn equal_keys(join: &HashJoinExec, own: Origin) -> impl Iterator<Item = Origin> {
+    join.on().iter().filter_map(move |(left, right)| {
         let keys = [plain_column(left)?, plain_column(right)?];
-        (needs_partner && keys[child] == column).then_some(Origin {
-            child: 1 - child,
-            column: keys[1 - child],
+        (keys[own.child] == own.column).then_some(Origin {
+            child: 1 - own.child,
+            column: keys[1 - own.child],
         })
-    });
-    Some(
-        [Origin { child, column }]
-            .into_iter()
-            .chain(equal)
-            .collect(),
-    )
+    })
+}
+
+/// Returns the column's own origin first, and then the keys of the other side that equal it.
+fn through_join(join: &HashJoinExec, column: usize) -> Option<Vec<Origin>> {
+    let own = side_column(join, column).filter(|_| !join.null_aware)?;
+    if let (_, JoinType::Full) | (0, JoinType::Right) | (1, JoinType::Left) =
+        (own.child, join.join_type())
+    {
+        return None;
+    }
+    let needs_partner = [0, 1].map(|side| drops_unmatched(join, side)) == [true; 2];
+    let equal = equal_keys(join, own).filter(|_| needs_partner);
+    Some([own].into_iter().chain(equal).collect())
 }
 
 /// Returns true if the rows of this child that have no partner change nothing in the join's result.

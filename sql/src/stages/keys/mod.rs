@@ -9,6 +9,9 @@
 //! Stage 3: join both
 //! ```
 //!
+//! Keys also pass from one broadcast to a larger one that is joined on the same column, and into
+//! the optional side of an outer join.
+//!
 //! If that scan has many tasks, a stage before it collects the keys once, and they read its set.
 //! Where the first side is shuffled, that stage reads only the [lists] of its tasks.
 //!
@@ -81,10 +84,11 @@ pub(super) struct KeySource {
 impl KeySource {
     /// Returns the most bytes that are worth reading for a scan of this size.
     fn bytes_max(&self, scan_bytes: u64) -> u64 {
-        let factor = if self.is_reduced {
-            SCAN_FACTOR_IF_REDUCED
-        } else {
-            SCAN_FACTOR
+        let factor = match (self.is_reduced, self.node.role.stage()) {
+            // A small table may filter a second scan of itself, whose keys then filter a large one.
+            (true, None) => 1,
+            (true, Some(_)) => SCAN_FACTOR_IF_REDUCED,
+            (false, _) => SCAN_FACTOR,
         };
         FEW_BYTES.max(scan_bytes / factor)
     }

@@ -6,7 +6,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 
-use super::columns::{Origin, drops_unmatched, key_column, may_fail, origins};
+use super::columns::{Origin, drops_unmatched, key_column, may_fail, origins, outer_origins};
 use super::set::is_key;
 use super::{KeyFilter, KeySource};
 use crate::source::Scan;
@@ -89,31 +89,44 @@ fn filter_sides(stages: &mut [Stage], address: &Address) {
             continue;
         };
         let columns = [left, right];
-        for (known, filtered) in [(0, 1), (1, 0)] {
-            // A broadcast is small, so filtering it would save little.
-            if drops_unmatched(join, filtered)
-                && !(is_broadcast && filtered == 0)
-                && let Some(source) = source(stages, &sides[known], columns[known], is_broadcast)
-            {
-                let filter = (columns[filtered], &source);
-                filter_scans(stages, &sides[filtered], filter, false);
+        let filter = |stages: &mut [Stage], side: usize, source: KeySource| {
+            if drops_unmatched(join, side) {
+                filter_scans(
+                    stages,
+                    &sides[side],
+                    (columns[side], &source),
+                    Above::Nothing,
+                );
+            }
+        };
+        // A small table is not worth a filter, and a stage only one that surely drops rows.
+        if is_broadcast && sides[0].node(stages).role.stage().is_some() {
+            let found = sources(stages, &sides[1], right, false);
+            for source in found.into_iter().filter(|source| source.is_reduced) {
+                filter(stages, 0, source);
+            }
+        }
+        for known in 0..if is_broadcast { 1 } else { 2 } {
+            let found = sources(stages, &sides[known], columns[known], is_broadcast);
+            if let Some(source) = found.into_iter().next() {
+                filter(stages, 1 - known, source);
             }
         }
     }
 }
 
-/// Returns where all values of a column can be read. `is_whole` says that each task computes all
-/// rows of this node anyway.
-fn source(stages: &[Stage], address: &Address, column: usize, is_whole: bool) -> Option<KeySource> {
+/// Returns the places at each of which all values of a column can be read, its own first.
+/// `is_whole` says that each task computes all rows of this node anyway.
+fn sources(stages: &[Stage], address: &Address, column: usize, is_whole: bool) -> Vec<KeySource> {
     let node = address.node(stages);
     let whole = match node.role {
-        _ if !is_key(node.plan.schema().field(column).data_type()) => return None,
+        _ if !is_key(node.plan.schema().field(column).data_type()) => return Vec::new(),
         Role::Partitions(stage) | Role::Parts(stage) | Role::Whole(stage) | Role::Merge(stage) => {
             Node::all_of(stage, &node.plan)
         }
         _ if is_whole => node.uncounted(),
         // The first of several origins is only a part of a union.
-        Role::Union | Role::Interleave => return None,
+        Role::Union | Role::Interleave => return Vec::new(),
         Role::Scan { .. }
         | Role::Source
         | Role::Slices { .. }
@@ -122,17 +135,26 @@ fn source(stages: &[Stage], address: &Address, column: usize, is_whole: bool) ->
         | Role::KeySets
         | Role::MergePhase { .. }
         | Role::Buckets { .. }
-        | Role::Undivided => return None,
+        | Role::Undivided => return Vec::new(),
         Role::Each | Role::Broadcast | Role::FirstTask => {
-            let Origin { child, column } = *origins(&node.plan, column).first()?;
-            return source(stages, &address.child(stages, child)?, column, false);
+            let of_child = |Origin { child, column }| {
+                let is_whole = node.role == Role::Broadcast && child == 0;
+                Some(sources(
+                    stages,
+                    &address.child(stages, child)?,
+                    column,
+                    is_whole,
+                ))
+            };
+            let origins = origins(&node.plan, column).into_iter();
+            return origins.filter_map(of_child).flatten().collect();
         }
     };
-    Some(KeySource {
+    vec![KeySource {
         is_reduced: is_reduced(stages, &whole),
         node: whole,
         column,
-    })
+    }]
 }
 
 fn is_reduced(stages: &[Stage], node: &Node) -> bool {
@@ -148,13 +170,20 @@ fn is_reduced(stages: &[Stage], node: &Node) -> bool {
             .any(|child| is_reduced(stages, child))
 }
 
+/// Which operators on the way from a join to a scan fail for some values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Above {
+    Nothing,
+    OnlyAggregates,
+    Others,
+}
+
 /// Adds a filter to the scans that a column comes from, if they run after its source is written.
-/// `may_fail_above` says that an operator on the way from the join fails for some values.
 fn filter_scans(
     stages: &mut [Stage],
     address: &Address,
     (column, source): (usize, &KeySource),
-    may_fail_above: bool,
+    failing: Above,
 ) {
     let mut needed = Vec::new();
     source.node.inputs(true, &mut needed);
@@ -165,10 +194,10 @@ fn filter_scans(
     let node = address.node_mut(stages);
     let plan = node.plan.clone();
     // A filter may pass some rows of an unwanted group. Their sum may be 0, and become a divisor.
-    if may_fail_above && plan.is::<AggregateExec>() {
+    if failing == Above::Others && plan.is::<AggregateExec>() {
         return;
     }
-    if matches!(node.role, Role::Scan { .. }) && node.key_filters.len() < FILTERS_MAX {
+    if matches!(node.role, Role::Scan { .. }) && makes_room(&mut node.key_filters, source) {
         let scan_bytes = Scan::from_plan(&plan).map_or(0, Scan::bytes);
         let partition_bytes = scan_bytes / node.partitions().max(1) as u64;
         node.key_filters.push(KeyFilter {
@@ -180,10 +209,28 @@ fn filter_scans(
             set: None,
         });
     }
-    let may_fail_above = may_fail_above || !plan.is::<AggregateExec>() && may_fail(&plan);
-    for Origin { child, column } in origins(&plan, column) {
+    let mut below = origins(&plan, column);
+    // The rows that a filter adds to an outer join must not meet an operator that they could fail.
+    if failing == Above::Nothing {
+        below.extend(outer_origins(&plan, column));
+    }
+    let own = match (may_fail(&plan), plan.is::<AggregateExec>()) {
+        (false, _) => Above::Nothing,
+        (true, true) => Above::OnlyAggregates,
+        (true, false) => Above::Others,
+    };
+    for Origin { child, column } in below {
         if let Some(child) = address.child(stages, child) {
-            filter_scans(stages, &child, (column, source), may_fail_above);
+            filter_scans(stages, &child, (column, source), failing.max(own));
         }
     }
+}
+
+/// Returns true if a scan can take a further filter. One that surely drops rows may replace another.
+fn makes_room(filters: &mut Vec<KeyFilter>, source: &KeySource) -> bool {
+    let weakest = filters.iter().position(|filter| !filter.source.is_reduced);
+    if let Some(at) = weakest.filter(|_| filters.len() >= FILTERS_MAX && source.is_reduced) {
+        filters.remove(at);
+    }
+    filters.len() < FILTERS_MAX
 }

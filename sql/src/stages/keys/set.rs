@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array, RecordBatch, UInt64Array};
-use datafusion::arrow::buffer::{BooleanBuffer, Buffer};
+use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Field, Int32Type, Int64Type, Schema, SchemaRef,
@@ -13,6 +13,8 @@ use datafusion::common::Result;
 use datafusion::execution::SendableRecordBatchStream;
 use futures_util::TryStreamExt;
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::bits::pack;
 
 /// A bitmap is used if it has at most this many bits, in all or for each key.
 const BITMAP_BITS: u64 = 1 << 22;
@@ -110,18 +112,6 @@ fn in_bloom(key: i64, words: usize) -> (usize, u64) {
     let hash = product as u64 ^ (product >> 64) as u64;
     let bits = BLOOM_MASKS[usize::from(hash as u8)].rotate_left((hash >> 8) as u32);
     ((((hash >> 32) * words as u64) >> 32) as usize, bits)
-}
-
-/// Returns a bit for each value. The loop over the values of one byte is unrolled, so it needs
-/// neither a branch nor a variable shift.
-#[inline]
-fn pack<T: Copy>(values: &[T], test: impl Fn(T) -> bool) -> BooleanBuffer {
-    let push = |byte: u8, value: &T| (byte << 1) | u8::from(test(*value));
-    let (chunks, rest) = values.as_chunks::<8>();
-    let mut bytes: Vec<u8> = Vec::with_capacity(chunks.len() + 1);
-    bytes.extend(chunks.iter().map(|chunk| chunk.iter().rfold(0, push)));
-    bytes.push(rest.iter().rfold(0, push));
-    BooleanBuffer::new(Buffer::from_vec(bytes), 0, values.len())
 }
 
 impl KeySet {

@@ -95,7 +95,8 @@ fn no_plan_changes_the_answer_of_a_random_query() {
         let count = |event| counts.events.get(event).copied().unwrap_or_default();
         assert!(count("has rows") * 2 > all, "most answers must have rows");
         assert!(count("has stages") * 4 > all, "too few plans have stages");
-        for rule in Rule::ALL.map(|rule| rule.to_string()) {
+        let rules = Rule::ALL.map(|rule| rule.to_string());
+        for rule in rules.into_iter().chain(["flat_scan".to_owned()]) {
             assert!(counts.passes.contains_key(&rule), "{rule} never applies");
         }
     }

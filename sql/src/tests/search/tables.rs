@@ -55,7 +55,7 @@ const COLUMNS: [Column; 8] = [
             "12",
             "a text of over twelve bytes",
         ],
-        special: &[""],
+        special: &["", "a text of over eleven bytes"],
         extreme: &[],
     },
     Column {
@@ -327,8 +327,12 @@ impl Table {
         decoder.serialize(&Vec::from_iter(objects)).unwrap();
 
         let group_rows = Some(self.file_rows.div_ceil(2));
+        let page_rows = [3, 1_000][self.rows.len() % 2];
         let properties = WriterProperties::builder()
             .set_max_row_group_row_count(group_rows)
+            .set_dictionary_enabled(!self.rows.len().is_multiple_of(3))
+            .set_write_batch_size(page_rows)
+            .set_data_page_row_count_limit(page_rows)
             .set_bloom_filter_enabled(self.has_bloom_filters);
         let mut writer =
             ArrowWriter::try_new(Vec::new(), schema, Some(properties.build())).unwrap();

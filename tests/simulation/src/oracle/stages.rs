@@ -29,6 +29,12 @@ impl Oracle {
         )
     }
 
+    /// Returns true if an earlier stage of this round's job has not finished.
+    pub fn is_early(&self, round: RoundId) -> bool {
+        let job = self.reference.job(round.job);
+        job.is_some_and(|job| job.round_id() < round)
+    }
+
     fn accepted_in(&self, round: RoundId) -> Vec<AttemptId> {
         let is_of_round =
             |it: &AttemptId| (it.task.round, it.task.kind) == (round, TaskKind::Reduce);

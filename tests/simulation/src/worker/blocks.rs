@@ -137,7 +137,7 @@ impl World {
             staging_is_new: false,
             hidden_inputs: 0,
         };
-        Outcome::Staged(Box::new(stages::planned(spec, plan, findings)))
+        Outcome::Staged(Box::new(stages::planned(attempt, spec, plan, findings)))
     }
 
     /// Returns the outcome of a task of a stage. It fails if no machine has a block that it reads.
@@ -161,6 +161,9 @@ impl World {
             self.env.note(Fact::StageInputMissed);
             let (path, detail) = ("a stage".to_owned(), "nobody has it".to_owned());
             return failed(FailureCause::InputUnreachable { path, detail });
+        }
+        if self.oracle.is_early(attempt.task.round) {
+            self.env.note(Fact::StageBegunEarly);
         }
         if stages::outdates(attempt) {
             self.env.note(Fact::PlanOutdated);

@@ -105,7 +105,7 @@ pub(in crate::apply) fn accept(
     if first == Some(true) {
         replace_earlier(context.state, attempt.job(), counters);
         if let Some(job) = context.state.job_mut(attempt.job()) {
-            job.add_report(level, attempt.task.kind, counters, run);
+            job.add_report(level, attempt.task, counters, run);
         }
         note_counters(context.state, attempt.task, counters);
     }

@@ -7,6 +7,7 @@ use vivat_shared::ids::{AttemptId, DatasetId, JobId, TaskId, TaskKind};
 use vivat_shared::timeline::KillReason;
 use vivat_shared::view::TaskCounts;
 
+use super::early_stages::give_up_early_details;
 use super::history::{keep_rows, note_mishap};
 use super::kept_stages::{bound_kept_stages, keep_outputs};
 use super::notices::owe;
@@ -25,6 +26,7 @@ pub(in crate::apply) fn end_job(context: &mut Context<'_>, id: JobId, end: JobEn
     let now_ms = context.state.now_ms;
     stop_all(context.state, id, &end);
     keep_stage(context.state, id);
+    give_up_early_details(context.state, id);
     keep_rows(context.state, id);
     keep_outputs(context.state, id);
     let uploads = context.state.uploads(id);
@@ -99,13 +101,15 @@ fn stop_all(state: &mut State, id: JobId, end: &JobEnd) {
     }
 }
 
-/// Keeps the figures of a stage that will not finish.
+/// Keeps the figures of the stages that will not finish.
 fn keep_stage(state: &mut State, id: JobId) {
     if state.level >= Level::V0_4
         && let Some(stage) = state.job(id).and_then(|job| state.running_stage(job))
         && let Some(job) = state.job_mut(id)
     {
         job.stopped_stage = Some(stage);
+        let early = Vec::from_iter(job.active().into_iter().flat_map(Active::early_tasks));
+        job.reported.failure.extend(early);
     }
 }
 

@@ -2,14 +2,14 @@
 
 use vivat_shared::attempt::Counters;
 use vivat_shared::details::{KilledAttempts, Scope};
-use vivat_shared::ids::{AttemptId, JobId, TaskKind, WorkerEpoch};
+use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskKind, WorkerEpoch};
 use vivat_shared::run_time::RunReport;
 
 use super::credit::give_credit;
 use crate::level::Level;
 use crate::limits::{MISHAPS_MAX, MISHAPS_OF_TASK_MAX, TIMELINE_ROWS_MAX};
 use crate::state::timeline::{Span, SpanEnd, accepted_spans, ended_spans, planned_input};
-use crate::state::{Active, Job, State};
+use crate::state::{Job, Round, State};
 
 /// Maximum number of rows of one round.
 const ROWS_MAX: usize = TIMELINE_ROWS_MAX as usize;
@@ -32,11 +32,11 @@ pub(in crate::apply) fn note_run(state: &mut State, attempt: AttemptId, run: &Ru
         .keep_input(attempt.task, planned.as_ref().unwrap_or(&run.input));
 }
 
-fn mishaps_max(active: &Active, level: Level) -> usize {
+fn mishaps_max(round: &Round, level: Level) -> usize {
     if level < Level::V0_3 {
         return MISHAPS_MAX;
     }
-    let tasks = active.round().maps.len() as usize + active.round().reduces.len() as usize;
+    let tasks = round.maps.len() as usize + round.reduces.len() as usize;
     ROWS_MAX.min(MISHAPS_MAX + MISHAPS_OF_TASK_MAX * tasks)
 }
 
@@ -51,15 +51,20 @@ pub(in crate::apply) fn note_accepted(state: &mut State, attempt: AttemptId) {
     let Some(active) = state.active_mut(attempt.job()) else {
         return;
     };
-    if level >= Level::V0_3 && active.mishaps.len() < mishaps_max(active, level) {
-        let earlier = accepted_spans(active, task.kind, task.index..task.index + 1).next();
-        active.mishaps.extend(earlier);
+    let earlier = active.open_round(task.round).and_then(|open| {
+        accepted_spans(active, open, task.kind, task.index..task.index + 1).next()
+    });
+    let tasks = active.table(task).map_or(0, |table| table.len());
+    let Some(open) = active.open_round_mut(task.round) else {
+        return;
+    };
+    if level >= Level::V0_3 && open.mishaps.len() < mishaps_max(open.round, level) {
+        open.mishaps.extend(earlier);
     }
     if task.kind == TaskKind::Map {
-        active.round_mut().ran_on.remove(&task.index);
+        open.round.ran_on.remove(&task.index);
     }
-    let tasks = active.table(task).map_or(0, |table| table.len());
-    active.run_times.set(task, tasks, time);
+    open.run_times.set(task, tasks, time);
 }
 
 /// Records an attempt that ended without a result. Must be called while it is still granted.
@@ -95,9 +100,10 @@ pub(in crate::apply) fn note_mishap(
         .table(task)
         .and_then(|table| table.granted_at_ms(task.index, number));
     if let Some(began_ms) = began_ms
-        && active.mishaps.len() < mishaps_max(active, level)
+        && let Some(open) = active.open_round_mut(task.round)
+        && open.mishaps.len() < mishaps_max(open.round, level)
     {
-        active.mishaps.push(Span {
+        open.mishaps.push(Span {
             kind: task.kind,
             index: task.index,
             number,
@@ -110,21 +116,36 @@ pub(in crate::apply) fn note_mishap(
     }
 }
 
-/// Turns the attempts of the current round into rows of the timeline. Called before its tables are
+/// Turns the attempts of the open rounds into rows of the timeline. Called before their tables are
 /// dropped.
 pub(in crate::apply) fn keep_rows(state: &mut State, job: JobId) {
-    let is_whole = state.level >= Level::V0_3;
+    let active = state.job(job).and_then(Job::active).into_iter();
+    let rounds = active.flat_map(|active| active.rounds().map(|round| round.id));
+    for round in Vec::from_iter(rounds) {
+        keep_rows_of(state, round);
+    }
+}
+
+/// Does the same for one of them.
+pub(super) fn keep_rows_of(state: &mut State, round: RoundId) {
+    let (is_whole, job) = (state.level >= Level::V0_3, round.job);
     let Some(active) = state.active_mut(job) else {
         return;
     };
-    let round = active.round().id;
+    let Some(open) = active.open_round(round) else {
+        return;
+    };
     // Older masters forget attempts whose output was lost, and all must have the same rows.
-    let rows = || ended_spans(active).filter(|span| is_whole || !span.has_lost_output(active));
+    let rows = || {
+        ended_spans(active, open).filter(|span| is_whole || !span.has_lost_output(active, round))
+    };
     // If the round has too many rows, the first ones are dropped.
     let beyond = rows().count().saturating_sub(ROWS_MAX);
     let spans: Vec<Span> = rows().skip(beyond).collect();
-    active.mishaps.clear();
-    active.run_times = Default::default();
+    if let Some(open) = active.open_round_mut(round) {
+        open.mishaps.clear();
+        *open.run_times = Default::default();
+    }
     let highest = active.highest_number();
     state.timeline.keep(round, spans);
     if let Some(job) = state.job_mut(job) {

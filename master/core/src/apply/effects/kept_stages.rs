@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use vivat_shared::attempt::PlanFindings;
 use vivat_shared::details::Observations;
-use vivat_shared::ids::{DatasetId, JobId};
+use vivat_shared::ids::{DatasetId, JobId, RoundId};
 
 use super::let_go;
 use super::reuse::forbids_keeping;
@@ -15,23 +15,32 @@ use crate::apply::Context;
 use crate::limits::RESUMABLE_MAX;
 use crate::state::{FinishedStage, Job, JobEnd, Life, State};
 
-/// Remembers the stage that has just finished, if it has a key.
-pub(super) fn note_finished(job: &mut Job, stage: u32, output: DatasetId) {
-    let Life::Active(active) = &job.life else {
+/// Remembers the stage that has just finished in an open round, if it has a key. An early stage
+/// always has one, and is no longer open afterwards.
+pub(super) fn note_finished(job: &mut Job, id: RoundId, output: DatasetId) {
+    let Life::Active(active) = &mut job.life else {
         return;
     };
-    let Some(key) = active.stages.key(stage) else {
+    let stage = active.stages.in_round(id);
+    let Some(key) = stage.and_then(|(number, _)| active.stages.key(number)) else {
         return;
     };
-    let round = active.round();
+    let early = active.stages.take_early(id);
+    let (round, details) = match &early {
+        Some(early) => {
+            job.reported.add_early_stage(&early.details);
+            (&early.round, early.details.clone())
+        }
+        None => (active.round(), job.reported.finish_stage()),
+    };
     let finished = FinishedStage {
-        round: round.id.round,
+        round: id.round,
         retries: job.retries,
         tasks: round.reducers,
         output,
         observed: Observations {
             counters: round.repeats.reduce_counters.clone(),
-            details: job.reported.finish_stage(),
+            details,
         },
     };
     job.kept_stages.finished.insert(key, Arc::new(finished));

@@ -3,6 +3,7 @@
 
 mod attempts;
 mod credit;
+mod early_stages;
 mod ending;
 mod guesses;
 mod history;
@@ -20,6 +21,7 @@ mod workers;
 pub(super) use attempts::{
     Lost, accept, charge_loss, crash_failure, input_of, lose_map, release, revoke,
 };
+pub(super) use early_stages::begin_early_stages;
 pub(super) use ending::end_job;
 pub(super) use guesses::{may_plan_maps_again, plan_maps_again};
 pub(super) use history::note_run;
@@ -34,7 +36,7 @@ pub(super) use repeats::{reset_reduces, supersedes};
 pub(super) use reuse::{drop_kept_tasks, use_findings};
 pub(super) use rounds::{close_round, end_work, fail_job, keep_broadcast, let_go, open_output};
 pub(super) use stages::{
-    begin_stage, has_lost_input, known_reason, plan_again, replan_lost_stages,
+    begin_stage, end_stage, has_lost_input, known_reason, plan_again, replan_lost_stages,
 };
 pub(super) use workers::{
     expire, forget_worker, lose_all_unreadable, lose_segments, lose_unreadable,

@@ -10,7 +10,7 @@ use vivat_shared::compat;
 use vivat_shared::dataset::{
     DatasetFile, DatasetSpec, REPLICAS_DEFAULT, ReplicatedBlock, Shape, part_name,
 };
-use vivat_shared::ids::{AttemptId, DatasetId, JobId, TaskId, TaskKind, WorkerEpoch};
+use vivat_shared::ids::{AttemptId, DatasetId, JobId, RoundId, TaskId, TaskKind, WorkerEpoch};
 use vivat_shared::job::{InputFormat, OutputLocation};
 use vivat_shared::stage::part_suffix;
 use vivat_shared::task_settings::{self, KEEP_OTHERS, REUSE, writes_files};
@@ -19,7 +19,7 @@ use super::rounds::resume_work;
 use super::{Lost, charge_loss, end_job};
 use crate::apply::{Context, disk_limit};
 use crate::command::Event;
-use crate::state::{BlockTable, Dataset, FileList, Job, JobEnd, Lifetime, Sealed, State};
+use crate::state::{Active, BlockTable, Dataset, FileList, Job, JobEnd, Lifetime, Sealed, State};
 
 /// Returns the name of a job's output, if the output is a dataset.
 pub(in crate::apply) fn output_name(job: &Job) -> Option<String> {
@@ -39,7 +39,7 @@ pub(in crate::apply) fn finish_output(context: &mut Context<'_>, id: JobId) {
     let Some(name) = output_name(job) else {
         return;
     };
-    let Some(mut made) = dataset_of(context.state, job, Some(&name)) else {
+    let Some(mut made) = dataset_of(context.state, job, job.round_id(), Some(&name)) else {
         return;
     };
     let former = context.state.directory.named(&name);
@@ -116,10 +116,10 @@ fn output_exists(path: String) -> JobFailure {
     }
 }
 
-/// Makes a dataset of what the current round wrote. Without a name, it belongs to the job.
-fn dataset_of(state: &State, job: &Job, name: Option<&str>) -> Option<Dataset> {
-    let active = job.active()?;
-    let output = active.output.as_ref()?;
+/// Makes a dataset of what an open round wrote. Without a name, it belongs to the job.
+fn dataset_of(state: &State, job: &Job, round: RoundId, name: Option<&str>) -> Option<Dataset> {
+    let open = job.active()?.open_round(round)?;
+    let output = open.output?;
     let mut blocks = BlockTable::default();
     for block in output.parts.values().flatten() {
         blocks.push(block);
@@ -130,7 +130,7 @@ fn dataset_of(state: &State, job: &Job, name: Option<&str>) -> Option<Dataset> {
         return Some(dataset);
     };
     let files: Vec<DatasetFile> = (0..)
-        .zip(&active.round().outputs)
+        .zip(&open.round.outputs)
         .map(|(partition, part)| DatasetFile {
             name: part_name(partition) + part_suffix(&job.spec),
             bytes: part.bytes,
@@ -142,8 +142,8 @@ fn dataset_of(state: &State, job: &Job, name: Option<&str>) -> Option<Dataset> {
         sealed.files = FileList::Listed(files);
         sealed.named = true;
         // The last task has written the list of the files, with a record for each.
-        if let Some(list) = active
-            .round()
+        if let Some(list) = open
+            .round
             .outputs
             .last()
             .filter(|_| writes_files(&job.spec))
@@ -201,12 +201,13 @@ pub(super) fn owned(
     }
 }
 
-/// Turns the output of the current round into an intermediate dataset of the job. Returns `None` if
+/// Turns the output of an open round into an intermediate dataset of the job. Returns `None` if
 /// the round doesn't write into a dataset.
-pub(super) fn own_output(context: &mut Context<'_>, id: JobId) -> Option<DatasetId> {
-    let made = dataset_of(context.state, context.state.job(id)?, None)?;
+pub(super) fn own_output(context: &mut Context<'_>, round: RoundId) -> Option<DatasetId> {
+    let made = dataset_of(context.state, context.state.job(round.job)?, round, None)?;
     let dataset = made.id;
-    context.state.active_mut(id)?.output = None;
+    let active = context.state.active_mut(round.job)?;
+    *active.open_round_mut(round)?.output = None;
     context.state.directory.close_output(dataset);
     context.state.directory.insert(made);
     context.events.push(Event::DatasetChanged { dataset });
@@ -237,32 +238,35 @@ pub(in crate::apply) fn lose_outputs(
     among: Option<&BTreeSet<u32>>,
 ) {
     let mut lost = lost_parts(context.state, job);
-    lost.retain(|partition| among.is_none_or(|among| among.contains(partition)));
+    lost.retain(|(_, partition)| among.is_none_or(|among| among.contains(partition)));
     if lost.is_empty() {
         return;
     }
-    for partition in lost {
-        lose_reduce(context, job, partition, holder);
+    for (round, partition) in lost {
+        lose_reduce(context, round, partition, holder);
     }
     resume_work(context, job);
 }
 
-/// Returns the partitions of a job's output that have a block which no worker serves.
-pub(super) fn lost_parts(state: &State, job: JobId) -> Vec<u32> {
+/// Returns the partitions of a job's open rounds that have a block which no worker serves.
+pub(super) fn lost_parts(state: &State, job: JobId) -> Vec<(RoundId, u32)> {
     let is_lost = |block: &ReplicatedBlock| {
         let mut workers = block.workers.iter();
         !workers.any(|worker| state.reliance().serves(*worker, Some(job)))
     };
     let active = state.job(job).and_then(Job::active);
-    let output = active.and_then(|active| active.output.as_ref());
-    let parts = output.into_iter().flat_map(|output| &output.parts);
-    let lost = parts.filter(|(_, blocks)| blocks.iter().any(is_lost));
-    lost.map(|(partition, _)| *partition).collect()
+    let mut lost = Vec::new();
+    for open in active.into_iter().flat_map(Active::open_rounds) {
+        let parts = open.output.into_iter().flat_map(|output| &output.parts);
+        let parts = parts.filter(|(_, blocks)| blocks.iter().any(is_lost));
+        lost.extend(parts.map(|(partition, _)| (open.round.id, *partition)));
+    }
+    lost
 }
 
 /// Completed -> Idle for a reduce task whose output is gone. Counts the loss.
-fn lose_reduce(context: &mut Context<'_>, job: JobId, partition: u32, holder: WorkerEpoch) {
-    let Some(attempt) = drop_part(context.state, job, partition) else {
+fn lose_reduce(context: &mut Context<'_>, round: RoundId, partition: u32, holder: WorkerEpoch) {
+    let Some(attempt) = drop_part(context.state, round, partition) else {
         return;
     };
     let lost = Lost {
@@ -277,9 +281,9 @@ fn lose_reduce(context: &mut Context<'_>, job: JobId, partition: u32, holder: Wo
 
 /// Completed -> Idle for a reduce task, and forgets its part. Returns the attempt that wrote the
 /// part; `None` if the task was not completed.
-pub(super) fn drop_part(state: &mut State, job: JobId, partition: u32) -> Option<AttemptId> {
-    let active = state.active_mut(job)?;
-    let round = active.round_mut();
+pub(super) fn drop_part(state: &mut State, id: RoundId, partition: u32) -> Option<AttemptId> {
+    let open = state.active_mut(id.job)?.open_round_mut(id)?;
+    let round = open.round;
     let number = round.reduces.accepted(partition)?.number;
     let task = TaskId {
         round: round.id,
@@ -288,7 +292,7 @@ pub(super) fn drop_part(state: &mut State, job: JobId, partition: u32) -> Option
     };
     round.reduces.lose(partition, false);
     round.outputs[partition as usize] = PartOutput::default();
-    if let Some(output) = &mut active.output
+    if let Some(output) = open.output
         && let Some(blocks) = output.parts.remove(&partition)
     {
         let dataset = output.dataset;

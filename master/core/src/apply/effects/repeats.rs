@@ -40,10 +40,13 @@ pub(super) fn note_counters(state: &mut State, task: TaskId, counters: &Counters
     // The job drops names beyond its limits, which also bounds these sums.
     let is_kept = |(name, _): &(&String, &u64)| job.counters.contains_key(*name);
     let kept = Vec::from_iter(counters.iter().filter(is_kept));
-    let Some(active) = job.active_mut() else {
+    let Some(open) = job
+        .active_mut()
+        .and_then(|it| it.open_round_mut(task.round))
+    else {
         return;
     };
-    let sums = &mut active.round_mut().repeats.reduce_counters;
+    let sums = &mut open.round.repeats.reduce_counters;
     for (name, count) in kept {
         let sum = sums.entry(name.clone()).or_default();
         *sum = sum.saturating_add(*count);
@@ -95,7 +98,7 @@ fn reset_reduce(context: &mut Context<'_>, task: TaskId) {
             KillReason::MapChanged,
         );
     }
-    let dropped = drop_part(context.state, task.round.job, task.index);
+    let dropped = drop_part(context.state, task.round, task.index);
     if dropped.is_some() || !live.is_empty() {
         context.events.push(Event::TaskIdle { task });
     }

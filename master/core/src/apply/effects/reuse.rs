@@ -235,10 +235,12 @@ fn give_up_lost(context: &mut Context<'_>, id: JobId, has_parts: bool) {
     let forgotten: Vec<WorkerId> = holders.filter(|it| state.worker(*it).is_none()).collect();
     let lost = match has_parts {
         true => lost_parts(state, id),
-        false => (0..active.round().reducers).collect(),
+        false => std::iter::repeat(active.round().id)
+            .zip(0..active.round().reducers)
+            .collect(),
     };
-    for partition in lost {
-        let task = drop_part(state, id, partition).map(|attempt| attempt.task);
+    for (round, partition) in lost {
+        let task = drop_part(state, round, partition).map(|attempt| attempt.task);
         context
             .events
             .extend(task.map(|task| Event::TaskIdle { task }));

@@ -36,15 +36,16 @@ pub(in crate::apply) fn end_work(context: &mut Context<'_>, id: JobId) {
     let Some(job) = context.state.job(id) else {
         return;
     };
+    let round = job.round_id();
     if job.current_step().is_some_and(StepSpec::has_stages) {
-        end_stage(context, id);
+        end_stage(context, round);
         return;
     }
     if job.current_step().is_some_and(|step| step.closes) {
         begin_close(context, id);
         return;
     }
-    end_round(context, id, &Metrics::new());
+    end_round(context, round, &Metrics::new());
     end_step(context, id);
 }
 
@@ -109,7 +110,9 @@ pub(in crate::apply) fn close_round(
     again: bool,
 ) {
     hand_on(context, id, broadcast);
-    end_round(context, id, metrics);
+    if let Some(round) = context.state.job(id).map(Job::round_id) {
+        end_round(context, round, metrics);
+    }
     let Some(job) = context.state.job(id) else {
         return;
     };
@@ -173,13 +176,14 @@ pub(in crate::apply) fn let_go(context: &mut Context<'_>, id: JobId, dataset: Da
     release_dataset(context, dataset);
 }
 
-pub(super) fn end_round(context: &mut Context<'_>, id: JobId, metrics: &Metrics) {
-    let state = &mut *context.state;
+/// Adds the line of an open round to its job's history.
+pub(super) fn end_round(context: &mut Context<'_>, round: RoundId, metrics: &Metrics) {
+    let (state, id) = (&mut *context.state, round.job);
     let elapsed_ms = state
         .job(id)
-        .and_then(|job| state.timeline.round_elapsed_ms(job, state.age_ms));
+        .and_then(|job| state.timeline.round_elapsed_ms(job, round, state.age_ms));
     if let (Some(elapsed_ms), Some(job)) = (elapsed_ms, state.job_mut(id)) {
-        job.history.push(job.round_id(), elapsed_ms, metrics);
+        job.history.add(round, elapsed_ms, metrics);
     }
 }
 
@@ -275,13 +279,14 @@ pub(super) fn end_step(context: &mut Context<'_>, id: JobId) {
 fn begin_step(context: &mut Context<'_>, id: JobId, spec: &JobSpec) {
     let age_ms = context.state.age_ms;
     stop_work(context, id, KillReason::NotNeeded);
-    let Some(over) = context.state.job(id).map(|job| job.round_id().step) else {
+    let Some(last) = context.state.job(id).map(Job::round_id) else {
         return;
     };
+    let over = last.step;
     drop_kept_stages(context, id);
     let next = over + 1;
     let wrote = if is_read_from(spec, next, over) {
-        own_output(context, id)
+        own_output(context, last)
     } else {
         give_up_output(context, id);
         None
@@ -332,7 +337,8 @@ fn read_again(context: &mut Context<'_>, id: JobId, skipped_before: u64) {
 /// Starts the commit, which copies the output if the rounds wrote it into a dataset.
 fn begin_commit(context: &mut Context<'_>, id: JobId) {
     stop_work(context, id, KillReason::NotNeeded);
-    let written = own_output(context, id);
+    let last = context.state.job(id).map(Job::round_id);
+    let written = last.and_then(|last| own_output(context, last));
     let Some(active) = context.state.active_mut(id) else {
         return;
     };

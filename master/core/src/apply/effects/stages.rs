@@ -12,10 +12,10 @@ use vivat_shared::compat;
 use vivat_shared::details::DiscardedPlan;
 use vivat_shared::ids::{DatasetId, JobId, RoundId};
 use vivat_shared::limits::{PLANS_DISCARDED_MAX, STATUS_BYTES_MAX};
-use vivat_shared::stage::{ReplanReason, StageSpec, metrics};
-use vivat_shared::timeline::KillReason;
+use vivat_shared::stage::{ReplanReason, metrics};
 
-use super::history::keep_rows;
+use super::early_stages::{begin_early_stages, drop_early_stages, give_up_early_details};
+use super::history::{keep_rows, keep_rows_of};
 use super::kept_stages::{drop_kept_stages, keep_outputs, keep_survey, note_finished};
 use super::output::own_output;
 use super::rounds::{end_round, end_step, give_up_output, stop_work};
@@ -24,7 +24,7 @@ use crate::apply::Context;
 use crate::command::Event;
 use crate::level::Level;
 use crate::limits::RETRY_NUMBER_MAX;
-use crate::state::{Active, Job, Phase, Round, Stages, State, TaskTable, Worker};
+use crate::state::{Active, Job, Phase, State, TaskTable, Worker};
 
 /// The counters of a survey that stay. Later stages read the same records and bytes again.
 const SURVEY_COUNTERS: [&str; 3] = [
@@ -35,33 +35,41 @@ const SURVEY_COUNTERS: [&str; 3] = [
 
 /// Creates the tasks of the next stage that has to run, from the current round on.
 pub(in crate::apply) fn begin_stage(context: &mut Context<'_>, id: JobId) {
-    skip_kept(context, id);
+    skip_finished(context, id);
     delete_unread(context, id);
     let state = &mut *context.state;
     let active = state.job(id).and_then(Job::active);
     let Some((active, (_, stage))) = active.and_then(|it| Some((it, it.stage()?))) else {
         return;
     };
-    let tasks = stage.tasks(partitioned_bytes(state, &active.stages, stage));
-    if let Some(active) = state.active_mut(id) {
-        active.phase = Phase::Work;
-        let round = active.round_mut();
-        round.reducers = tasks;
-        round.start(Arc::default());
+    let has_begun_early = active.round().plan.is_some();
+    if !has_begun_early {
+        let tasks = state.tasks_of(&active.stages, stage);
+        if let Some(active) = state.active_mut(id) {
+            active.phase = Phase::Work;
+            let round = active.round_mut();
+            round.reducers = tasks;
+            round.start(Arc::default());
+        }
+        open_output(context, id);
     }
-    open_output(context, id);
     context.events.push(Event::JobChanged { job: id });
+    begin_early_stages(context, id);
 }
 
-/// Ends the rounds of kept stages at once. Each leaves a line in the history.
-fn skip_kept(context: &mut Context<'_>, id: JobId) {
-    let age_ms = context.state.age_ms;
-    while let Some(metrics) = context.state.job(id).and_then(kept_metrics) {
-        end_round(context, id, &metrics);
-        keep_rows(context.state, id);
-        if let Some(active) = context.state.active_mut(id) {
-            next_round(active, age_ms);
+/// Passes the rounds of finished stages. One that was kept leaves a line in the history. One that
+/// has run early has left its line already.
+fn skip_finished(context: &mut Context<'_>, id: JobId) {
+    while let Some(job) = context.state.job(id)
+        && let Some((stage, _)) = job.active().and_then(Active::stage)
+        && job.finished_stage(stage).is_some()
+    {
+        let round = job.round_id();
+        if let Some(metrics) = kept_metrics(job) {
+            end_round(context, round, &metrics);
+            keep_rows_of(context.state, round);
         }
+        next_round(context.state, id);
     }
 }
 
@@ -69,13 +77,14 @@ fn skip_kept(context: &mut Context<'_>, id: JobId) {
 fn kept_metrics(job: &Job) -> Option<Metrics> {
     let active = job.active()?;
     let (stage, _) = active.stage()?;
+    let ran_in = job.finished_stage(stage)?.round;
+    if ran_in == active.round().id.round {
+        return None;
+    }
     let counts = [
         (metrics::STAGE, u64::from(stage) + 1),
         (metrics::STAGES, active.stages.planned.len() as u64),
-        (
-            metrics::KEPT_FROM_ROUND,
-            job.finished_stage(stage)?.round.into(),
-        ),
+        (metrics::KEPT_FROM_ROUND, ran_in.into()),
     ];
     Some(
         counts
@@ -104,50 +113,44 @@ fn delete_unread(context: &mut Context<'_>, id: JobId) {
     }
 }
 
-/// Returns the size of the inputs that a stage reads by partition.
-fn partitioned_bytes(state: &State, stages: &Stages, stage: &StageSpec) -> u64 {
-    let inputs = stage.inputs.iter().filter(|input| !input.is_whole);
-    let datasets = inputs.filter_map(|input| stages.written.get(&input.stage));
-    let sealed = datasets.filter_map(|it| state.directory.get(*it)?.sealed.as_ref());
-    sealed.fold(0, |sum, sealed| sum.saturating_add(sealed.bytes))
-}
-
-/// Continues after the last task of a stage: with the next stage or plan, or after the step.
-pub(super) fn end_stage(context: &mut Context<'_>, id: JobId) {
+/// Continues after the last task of a stage: with other stages, the next plan, or after the step.
+pub(in crate::apply) fn end_stage(context: &mut Context<'_>, round: RoundId) {
+    let id = round.job;
     let Some(active) = context.state.job(id).and_then(Job::active) else {
         return;
     };
-    let Some((over, _)) = active.stage() else {
+    let Some((over, _)) = active.stages.in_round(round) else {
         return;
     };
     let metrics = active
-        .stage_metrics(context.state.level)
+        .stage_metrics(round, context.state.level)
         .unwrap_or_default();
+    let is_current = round == active.round().id;
     let (goes_on, is_survey) = (active.is_inner_stage(), active.stages.is_survey());
-    end_round(context, id, &metrics);
+    end_round(context, round, &metrics);
     if !goes_on {
         discard(context, id);
         end_step(context, id);
         return;
     }
-    stop_work(context, id, KillReason::NotNeeded);
-    let Some(wrote) = own_output(context, id) else {
+    let Some(wrote) = own_output(context, round) else {
         return;
     };
-    keep_rows(context.state, id);
+    keep_rows_of(context.state, round);
     if is_survey {
         end_survey(context, id, wrote);
         return;
     }
 
-    let age_ms = context.state.age_ms;
     let Some(job) = context.state.job_mut(id) else {
         return;
     };
-    note_finished(job, over, wrote);
+    note_finished(job, round, wrote);
     if let Some(active) = job.active_mut() {
-        next_round(active, age_ms);
         active.stages.written.insert(over, wrote);
+    }
+    if is_current {
+        next_round(context.state, id);
     }
     begin_stage(context, id);
     replan_if_lost(context, id);
@@ -165,11 +168,13 @@ fn end_survey(context: &mut Context<'_>, id: JobId, output: DatasetId) {
     begin_plan(context, id, reasons, times);
 }
 
-fn next_round(active: &mut Active, age_ms: u64) {
-    let over = active.round().id;
-    let round = over.round.saturating_add(1);
-    let next = RoundId { round, ..over };
-    *active.round_mut() = Round::new(next, 0, age_ms, active.numbers_from);
+fn next_round(state: &mut State, id: JobId) {
+    let age_ms = state.age_ms;
+    if let Some(job) = state.job_mut(id)
+        && let Some(details) = job.active_mut().and_then(|it| it.next_round(age_ms))
+    {
+        job.reported.continue_stage(details);
+    }
 }
 
 /// Drops the stages and deletes the datasets that no later plan can use. Returns why earlier plans
@@ -197,9 +202,10 @@ pub(in crate::apply) fn known_reason(state: &State, text: &str) -> ReplanReason 
     .unwrap_or_else(|| compat::replan_reason(text))
 }
 
-/// Discards the plan of the current step, and plans it again. Fails the job if that has happened
-/// too often.
-pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason: &str) {
+/// Discards the plan of the current step because of an open round, and plans it again. Fails the
+/// job if that has happened too often.
+pub(in crate::apply) fn plan_again(context: &mut Context<'_>, round: RoundId, reason: &str) {
+    let id = round.job;
     let reason = &reason[..reason.floor_char_boundary(STATUS_BYTES_MAX)];
     let Some((job, active)) = context
         .state
@@ -216,9 +222,13 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
     }
 
     // A worker of this release has told of the plan already, and its detail stays.
-    let stage = active.stage().map_or(0, |(number, _)| number);
+    let stage = active
+        .stages
+        .in_round(round)
+        .map_or(0, |(number, _)| number);
     let known = known_reason(context.state, reason);
-    let plan = DiscardedPlan::new(job.retries, job.round_id(), stage, &known);
+    let plan = DiscardedPlan::new(job.retries, round, stage, &known);
+    give_up_early_details(context.state, id);
     if let Some(reported) = context.state.reported_mut(id) {
         reported.lasting.add(&plan);
         reported.discard_plan();
@@ -226,6 +236,7 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, id: JobId, reason:
     stop_work(context, id, plan.reason());
     give_up_output(context, id);
     keep_rows(context.state, id);
+    drop_early_stages(context.state, id);
     let mut reasons = discard(context, id);
     reasons.push(reason.to_owned());
     // The files of parts have the attempt's number in their names, but not its round.
@@ -264,7 +275,7 @@ fn begin_plan(context: &mut Context<'_>, id: JobId, reasons: Vec<String>, stayin
     let Some(active) = job.active_mut() else {
         return;
     };
-    next_round(active, age_ms);
+    active.next_round(age_ms);
     active.phase = Phase::Plan;
     active.stages.reasons = reasons;
     let before = active.before.clone();
@@ -278,7 +289,7 @@ fn begin_plan(context: &mut Context<'_>, id: JobId, reasons: Vec<String>, stayin
     context.events.push(Event::JobChanged { job: id });
 }
 
-/// Plans each query again whose current stage reads an output that no registered worker has.
+/// Plans each query again of which a running stage reads an output that no registered worker has.
 pub(in crate::apply) fn replan_lost_stages(context: &mut Context<'_>) {
     let jobs: Vec<JobId> = context.state.active.iter().copied().collect();
     for job in jobs {
@@ -293,26 +304,29 @@ fn replan_if_lost(context: &mut Context<'_>, id: JobId) {
     };
     // Commands wait for the holders instead, because a new plan would run all of them again. And
     // without workers nothing is gained: the first one that returns may have the output.
-    if job
-        .active()
-        .is_some_and(|active| has_lost_input(state, active))
+    let reader = job.active().and_then(|active| {
+        let mut rounds = active.rounds().map(|round| round.id);
+        rounds.find(|round| has_lost_input(state, active, *round))
+    });
+    if let Some(round) = reader
         && !job.current_step().is_some_and(runs_commands)
         && state.workers().any(Worker::is_registered)
     {
-        plan_again(context, id, &compat::replan_text(&ReplanReason::LostStage));
+        let reason = compat::replan_text(&ReplanReason::LostStage);
+        plan_again(context, round, &reason);
     }
 }
 
-/// Returns true if the current stage reads a block of the job's own that no worker serves.
-pub(in crate::apply) fn has_lost_input(state: &State, active: &Active) -> bool {
-    let Some((_, stage)) = active.stage() else {
+/// Returns true if the stage of a round reads a block of the job's own that no worker serves.
+pub(in crate::apply) fn has_lost_input(state: &State, active: &Active, round: RoundId) -> bool {
+    let Some((_, stage)) = active.stages.in_round(round) else {
         return false;
     };
     let read = active.stages.read_by(stage).into_values();
     let datasets = read.chain(active.stages.plan.dataset());
     let datasets = datasets.filter_map(|dataset| state.directory.get(dataset));
     let mut rows = datasets.flat_map(|dataset| dataset.blocks.rows());
-    let job = Some(active.round().id.job);
+    let job = Some(round.job);
     rows.any(|row| {
         !row.workers
             .iter()

@@ -18,7 +18,7 @@ use crate::drain::has_drained;
 use crate::level::Level;
 use crate::limits::{REASON_BYTES_MAX, WORKERS_LOST_MAX};
 use crate::state::timeline::SpanEnd;
-use crate::state::{AttemptLoss, Job, JobEnd, Objection, Presence, State};
+use crate::state::{Active, AttemptLoss, Job, JobEnd, Objection, Presence, State};
 
 /// Ends a current epoch. Attempts in `crashed` were running when the process died.
 ///
@@ -176,15 +176,16 @@ fn forget_name(state: &mut State, name: Option<&Name>) {
 fn forget_outputs(state: &mut State, worker: WorkerId) {
     let has_some = |job: &JobId| {
         let active = state.job(*job).and_then(Job::active);
-        let output = active.and_then(|active| active.output.as_ref());
-        output.is_some_and(|output| output.is_held_by(worker))
+        let mut outputs = active.into_iter().flat_map(Active::round_outputs);
+        outputs.any(|output| output.is_held_by(worker))
     };
     let jobs: Vec<JobId> = state.active.iter().copied().filter(has_some).collect();
     for job in jobs {
-        if let Some(output) = state
+        let rounds = state
             .active_mut(job)
-            .and_then(|active| active.output.as_mut())
-        {
+            .into_iter()
+            .flat_map(Active::open_rounds_mut);
+        for output in rounds.filter_map(|open| open.output.as_mut()) {
             output.forget(worker);
         }
     }
