@@ -25,6 +25,7 @@
 //! - `inspect.rs` asks about DataFusion's plans and expressions, and `trees.rs` rewrites them.
 //! - `probe.rs` has the points at which the search of queries steers and watches the engine.
 //! - `leaf.rs` makes operators of streams, and `facts.rs` changes what DataFusion knows of rows.
+//! - `bits.rs` makes bitmaps of values.
 //! - `stored.rs` encodes what these hand to one another.
 //! - `sink/` encodes the result.
 //!
@@ -33,7 +34,8 @@
 //! 1. A query is a step with no reducers: of `sql`, or of a program over typed tables. Its plan
 //!    attempt reports stages (`Outcome::Staged`), and a plan that masters store and never read.
 //! 2. Each stage is a round of reduce tasks. They read splits of the step's inputs, and the outputs
-//!    of earlier stages by partition or whole.
+//!    of earlier stages by partition or whole. Stages that do not need each other may overlap
+//!    (`master/core/src/state/open_rounds.rs`).
 //! 3. An output is a dataset of the job, with two copies. It is deleted after the last stage that
 //!    reads it. The last stage writes the result.
 //!

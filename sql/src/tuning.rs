@@ -10,9 +10,9 @@ use crate::probe::threshold;
 /// A task scans at least this part of a split, and at most this many splits.
 pub(crate) const SPLIT_FACTOR: u64 = 8;
 /// The rows between stages have no unused columns, so a smaller input is worth a task.
-const EXCHANGE_PART: u64 = 32;
+const EXCHANGE_PART: u64 = 64;
 /// A task asks for a piece of every part. These have at least this part of a split on average.
-const PIECE_PART: u64 = 4_096;
+const PIECE_PART: u64 = 8_192;
 /// So many tasks may each repeat work. For more, a stage does it once.
 const REPEATING_TASKS_MAX: u32 = 4;
 /// Shuffling a row costs as much as adding this many to the hash table of a broadcast.
@@ -38,6 +38,8 @@ const LARGE_BROADCAST_PART: u64 = 8;
 const PROBING_FACTOR: u64 = 16;
 /// The columns of a scan count as at least this part of its files, because they may be the largest.
 const COLUMNS_PART: u64 = 4;
+/// A task decodes this part of a split. For less, a third of its time would be its start and end.
+const COLUMN_SPLIT_PART: u64 = 4;
 /// A scan of few columns keeps about this many tasks.
 const COLUMN_TASKS_MIN: u64 = 32;
 /// One turn of an aggregate reads about this part of a split.
@@ -273,7 +275,8 @@ impl Tuning {
     pub(crate) fn column_tasks(&self, parts: u32, columns: ScannedColumns) -> u32 {
         let used_bytes = (columns.file_bytes.saturating_mul(columns.used) / columns.stored.max(1))
             .max(columns.file_bytes / COLUMNS_PART);
-        let useful = (used_bytes / (self.split_bytes / SPLIT_FACTOR).max(1)).max(COLUMN_TASKS_MIN);
+        let useful =
+            (used_bytes / (self.split_bytes / COLUMN_SPLIT_PART).max(1)).max(COLUMN_TASKS_MIN);
         let parts_per_task = (u64::from(parts) + useful / 2) / useful;
         parts.div_ceil(u32::try_from(parts_per_task).unwrap_or(1).max(1))
     }
@@ -355,7 +358,7 @@ mod tests {
             };
             tuning.column_tasks(tuning.scan_tasks(file_bytes).try_into().unwrap(), columns)
         });
-        assert_eq!(tasks, [256, 128, 64, 32, 256]);
+        assert_eq!(tasks, [128, 64, 32, 32, 128]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::fs;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use serde_json::{Value, json};
 use vivat_testkit::failpoints::Orders;
 
 use crate::faults::await_true;
@@ -116,6 +117,43 @@ fn death_of_the_leader_repeats_no_task_and_the_stages_are_shown() {
         "{page}"
     );
     assert!(page.contains("left join shops"), "{page}");
+}
+
+#[test]
+fn stages_that_do_not_need_each_other_run_side_by_side_through_a_new_leader() {
+    let mut cluster = start(3, 2);
+    let orders = [0, 1].map(|worker| cluster.worker_orders(worker));
+    for orders in &orders {
+        orders.give(&[format!("{POINT} wait")]);
+    }
+    let query =
+        "select (select max(price) from sales) p, (select count(distinct city) from shops) c";
+    let line = [
+        "sql",
+        query,
+        "--detach",
+        "--tables=shop",
+        "--split-size=256KiB",
+        "--output=out",
+    ];
+    let id = cluster.submit_line(&line);
+    let running = |cluster: &Cluster| {
+        let view: Value = serde_json::from_slice(&cluster.run(&["job", "show", &id, "-o", "json"]))
+            .expect("it is JSON");
+        let stages = view["stages"].as_array().into_iter().flatten();
+        stages
+            .filter(|stage| stage["state"] == "running" && stage["reads"] == json!([]))
+            .count()
+    };
+    await_true("two scans that run", || running(&cluster) == 2);
+    let kill = cluster.kill_leader();
+    cluster.await_other_leader(kill);
+    assert_eq!(running(&cluster), 2);
+
+    orders.iter().for_each(Orders::withdraw);
+    let view = cluster.await_success(&id);
+    assert_eq!(view.attempts("reruns_of_completed"), 0, "{}", view.0);
+    assert_eq!(printed(&cluster, &["sql", "from 'out'"]), "p,c\n5999,4\n");
 }
 
 #[test]

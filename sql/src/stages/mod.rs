@@ -21,6 +21,7 @@ mod share;
 mod skew;
 mod sort;
 mod spilling_join;
+mod subqueries;
 mod turns;
 mod twins;
 mod views;
@@ -166,7 +167,7 @@ pub(crate) enum Answer {
     Nothing,
 }
 
-/// The stages of a query, in the order in which they run.
+/// The stages of a query, each after those that it reads.
 #[derive(Debug)]
 pub(crate) struct Stages {
     stages: Vec<Stage>,
@@ -290,6 +291,7 @@ impl Stages {
             ranges::add_stages(&mut cut, plan_inputs.tuning);
             keys::add_stages(&mut cut, plan_inputs.tuning);
             turns::refine_partitions(&mut cut, plan_inputs.tuning);
+            subqueries::drop_unused_values(&mut cut);
             stages.stages = cut;
             stages
         }))
@@ -495,7 +497,9 @@ impl Stage {
             merging: if self.root.only_writes() {
                 Some(tuning.writing())
             } else {
-                tuning.merging(parts).filter(|_| self.root.may_merge())
+                tuning
+                    .merging(parts)
+                    .filter(|_| self.root.may_merge() || self.root.only_reads_parts())
             },
         }
     }

@@ -144,6 +144,15 @@ impl Node {
         }
     }
 
+    /// Returns true if it reads the parts of one stage, and needs no order of theirs.
+    pub(super) fn only_reads_parts(&self) -> bool {
+        match (self.role, &self.children[..]) {
+            (Role::Each, [input]) => input.only_reads_parts(),
+            (Role::Parts(_), _) => self.plan.properties().output_ordering().is_none(),
+            _ => false,
+        }
+    }
+
     /// Returns true if it writes a stage's rows into files, with as many tasks as their size needs.
     pub(super) fn only_writes(&self) -> bool {
         match (self.role, &self.children[..]) {
@@ -222,7 +231,8 @@ impl Node {
             filter.inputs(inputs);
         }
         if let Some(stage) = self.role.stage() {
-            let is_divided = matches!(self.role, Role::Partitions(_)) || self.only_writes();
+            let is_divided =
+                matches!(self.role, Role::Partitions(_) | Role::Parts(_)) || self.only_writes();
             let is_whole = is_whole || !is_divided;
             let input = StageInput { stage, is_whole };
             if !is_whole || !inputs.contains(&input) {

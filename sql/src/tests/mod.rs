@@ -144,6 +144,8 @@ struct Ran {
     task_reads: Vec<BTreeMap<String, FileUse>>,
     /// The tasks of each stage of the last plan.
     tasks: Vec<u32>,
+    /// The stages that each of them reads.
+    reads: Vec<Vec<u32>>,
     stages: Vec<StageRun>,
     /// The rows of each part of the result.
     result_rows: Vec<u64>,
@@ -395,6 +397,8 @@ impl Files {
             }
             written.insert(stage, parts);
             ran.tasks.push(tasks);
+            ran.reads
+                .push(spec.inputs.iter().map(|input| input.stage).collect());
             ran.stages.push(run);
         }
         Ok(Ok(last))

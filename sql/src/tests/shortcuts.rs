@@ -28,9 +28,10 @@ const TABLES: &str = "
         (7, 5, '', null)) rows(k, n, s, d);
     create table mid as select nullif(range * 3, 21) k, range % 5 m from range(2000);
     copy big to 'big.parquet' (row_group_size 2048);
+    create table some_big as from big where id % 4 = 3; copy some_big to 'some.parquet';
     copy few to 'few.parquet'; copy mid to 'mid.csv'";
 const VIEWS: &str = "create view big as from 'big.parquet'; create view few as from 'few.parquet';
-    create view mid as from 'mid.csv';";
+    create view mid as from 'mid.csv'; create view some_big as from 'some.parquet';";
 
 fn tables() -> Option<Witnessed> {
     Witnessed::new(TABLES, VIEWS)
@@ -97,7 +98,7 @@ fn keys_of_a_small_table_filter_a_larger_broadcast_and_an_optional_side() {
         return;
     };
     both.files.slots = 2;
-    let (small, large) = ("(from few where n < 3)", "(select id, k, v from big)");
+    let (small, large) = ("(from few where n < 3)", "some_big");
     let sums =
         "select /* rules: join-order=off */ count(*), count(y.k), sum(y.v)::bigint from big x";
     for joins in [
@@ -109,10 +110,10 @@ fn keys_of_a_small_table_filter_a_larger_broadcast_and_an_optional_side() {
         both.agrees(SPLIT_BYTES, &query);
         let plan = both.plan(SPLIT_BYTES, &query);
         let mut lines = plan
-            .lines()
-            .skip_while(|line| !line.contains("projection=[id, k, v]"));
+            .split('|')
+            .skip_while(|line| !line.contains("[[some.parquet"));
         assert!(
-            lines.nth(1).is_some_and(|line| line.contains(" in k of ")),
+            lines.nth(1).is_some_and(|line| line.contains("only ")),
             "{plan}"
         );
     }
@@ -123,6 +124,18 @@ fn keys_of_a_small_table_filter_a_larger_broadcast_and_an_optional_side() {
     );
     let query = format!("select max(q) from ({quotients}) x join (from mid where m < 4) on id = k");
     both.agrees(SPLIT_BYTES, &query);
+}
+
+#[test]
+fn only_the_stages_that_need_a_subquery_wait_for_it() {
+    let Some(mut both) = tables() else {
+        return;
+    };
+    let query = "select g, count(*) from big group by g
+        having count(*) > (select count(*) // 7 from big where v >= 0) order by g";
+    both.agrees(SPLIT_BYTES, query);
+    let reads = both.files.ran.borrow().reads.clone();
+    assert_eq!(reads[..4], [vec![], vec![0], vec![], vec![1, 2]]);
 }
 
 #[test]

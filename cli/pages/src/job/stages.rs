@@ -1,6 +1,6 @@
 //! The graph of a query's stages.
 //!
-//! Stages run one after the other, so each is a row. Beside the rows, a line leads from each stage
+//! Each stage is a row, below all that it reads. Beside the rows, a line leads from each stage
 //! to those that read it, as in a graph of commits. That fits a narrow page for any query.
 
 use maud::{Markup, html};

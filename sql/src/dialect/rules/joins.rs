@@ -18,6 +18,9 @@ use crate::inspect::estimated_rows;
 use crate::trees::{Plan, RewritePlan, RewriteTree, Rewritten};
 use crate::tuning::Tuning;
 
+/// Keys are expected to keep at least this part of a side, because estimates are rough.
+const KEPT_PART_MIN: u64 = 8;
+
 /// What the tasks of a join need of its two sides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sides {
@@ -75,10 +78,19 @@ fn needs_shuffle(plan: &Plan, join: &HashJoinExec, tuning: Tuning) -> bool {
     match sides(plan) {
         Some(Sides::Together) => true,
         Some(Sides::Broadcast) => estimated_rows(join.left())
-            .zip(estimated_rows(join.right()))
+            .zip(shuffled_rows(plan, join))
             .is_some_and(|rows| tuning.should_shuffle(rows.into(), partitions)),
         None => false,
     }
+}
+
+/// Estimates how many rows of the probing side a shuffle would move. The keys of the other side may
+/// drop most of them at their scan.
+fn shuffled_rows(plan: &Plan, join: &HashJoinExec) -> Option<u64> {
+    let all = estimated_rows(join.right())?;
+    let may_drop = matches!(join.join_type(), JoinType::Inner | JoinType::RightSemi);
+    let kept = estimated_rows(plan).filter(|_| may_drop).unwrap_or(all);
+    Some(kept.clamp(all / KEPT_PART_MIN, all))
 }
 
 /// Spells `x is null` above an outer join as `not x is not null`.

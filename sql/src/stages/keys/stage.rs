@@ -25,11 +25,11 @@ pub(in crate::stages) fn add_stages(stages: &mut Vec<Stage>, tuning: Tuning) {
             continue;
         }
         let (mut root, mut wanted) = (stage.root.clone(), BTreeMap::new());
-        let broadcasts = broadcasts(&root);
+        let at_hand = at_hand(&root, stages);
         each_scan(&mut root, &mut |filters| {
-            filters.retain(|filter| key(filter, &broadcasts).is_none() || may_pay(filter, stages));
+            filters.retain(|filter| key(filter, &at_hand).is_none() || may_pay(filter, stages));
             for filter in filters {
-                if let Some(key) = key(filter, &broadcasts).filter(|key| !known.contains_key(key)) {
+                if let Some(key) = key(filter, &at_hand).filter(|key| !known.contains_key(key)) {
                     wanted.insert(key, filter.clone());
                 }
             }
@@ -59,7 +59,7 @@ pub(in crate::stages) fn add_stages(stages: &mut Vec<Stage>, tuning: Tuning) {
         }
         each_scan(&mut stages[number as usize].root, &mut |filters| {
             for filter in filters {
-                filter.stored = key(filter, &broadcasts)
+                filter.stored = key(filter, &at_hand)
                     .and_then(|key| known.get(&key))
                     .copied();
             }
@@ -69,24 +69,34 @@ pub(in crate::stages) fn add_stages(stages: &mut Vec<Stage>, tuning: Tuning) {
 }
 
 /// Returns what tells the set of a filter from others. Returns `None` if the task has these keys
-/// anyway, from a broadcast or a small table.
-fn key(filter: &KeyFilter, broadcasts: &[u32]) -> Option<(u32, usize, u64)> {
+/// at hand, or in a small table.
+fn key(filter: &KeyFilter, at_hand: &[u32]) -> Option<(u32, usize, u64)> {
     let stage = filter
         .source
         .node
         .role
         .stage()
-        .filter(|stage| !broadcasts.contains(stage))?;
+        .filter(|stage| !at_hand.contains(stage))?;
     Some((stage, filter.source.column, filter.scan_bytes))
 }
 
-/// Returns the stages of which each task of a node reads all rows.
-fn broadcasts(node: &Node) -> Vec<u32> {
-    let mut stages: Vec<u32> = node.children.iter().flat_map(broadcasts).collect();
+/// Returns the stages of which each task of a node reads all rows anyway, and those that are too
+/// small for a further stage to save time.
+fn at_hand(node: &Node, stages: &[Stage]) -> Vec<u32> {
+    let below = node
+        .children
+        .iter()
+        .flat_map(|child| at_hand(child, stages));
+    let small = node.key_filters.iter().filter(|filter| {
+        filter.source.is_reduced
+            && table_bytes(&filter.source.node, stages) <= filter.partition_bytes
+    });
+    let mut found: Vec<u32> = below.collect();
+    found.extend(small.filter_map(|filter| filter.source.node.role.stage()));
     if let Role::Whole(stage) = node.role {
-        stages.push(stage);
+        found.push(stage);
     }
-    stages
+    found
 }
 
 /// Returns false for all keys of a large table. They would cost a stage, and drop nothing.
