@@ -170,7 +170,7 @@ impl StageSpec {
 /// What the plan attempt of such a step reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StagedPlan {
-    /// They run one after the other. The last one writes the step's output.
+    /// Each comes after those that it reads. The last one writes the step's output.
     pub stages: Vec<StageSpec>,
     /// The program's own plan, which every task gets. It is stored like a broadcast.
     pub plan: ClosedBroadcast,

@@ -182,6 +182,11 @@ impl Tuning {
         bytes <= self.split_bytes / SPLIT_FACTOR
     }
 
+    /// Returns true if a scan is so short that a filter saves less than a further stage costs.
+    pub(crate) fn is_short_scan(&self, bytes: u64) -> bool {
+        bytes <= self.split_bytes
+    }
+
     /// Returns true unless an earlier plan has run out of memory.
     pub(crate) fn expects_enough_memory(&self) -> bool {
         self.strategy == MemoryStrategy::Broadcast

@@ -25,11 +25,13 @@ pub(in crate::stages) fn add_stages(stages: &mut Vec<Stage>, tuning: Tuning) {
             continue;
         }
         let (mut root, mut wanted) = (stage.root.clone(), BTreeMap::new());
-        let at_hand = at_hand(&root, stages);
+        let broadcasts = broadcasts(&root);
         each_scan(&mut root, &mut |filters| {
-            filters.retain(|filter| key(filter, &at_hand).is_none() || may_pay(filter, stages));
+            filters.retain(|filter| {
+                key(filter, &broadcasts).is_none() || may_pay(filter, stages, tuning)
+            });
             for filter in filters {
-                if let Some(key) = key(filter, &at_hand).filter(|key| !known.contains_key(key)) {
+                if let Some(key) = key(filter, &broadcasts).filter(|key| !known.contains_key(key)) {
                     wanted.insert(key, filter.clone());
                 }
             }
@@ -59,7 +61,7 @@ pub(in crate::stages) fn add_stages(stages: &mut Vec<Stage>, tuning: Tuning) {
         }
         each_scan(&mut stages[number as usize].root, &mut |filters| {
             for filter in filters {
-                filter.stored = key(filter, &at_hand)
+                filter.stored = key(filter, &broadcasts)
                     .and_then(|key| known.get(&key))
                     .copied();
             }
@@ -69,40 +71,35 @@ pub(in crate::stages) fn add_stages(stages: &mut Vec<Stage>, tuning: Tuning) {
 }
 
 /// Returns what tells the set of a filter from others. Returns `None` if the task has these keys
-/// at hand, or in a small table.
-fn key(filter: &KeyFilter, at_hand: &[u32]) -> Option<(u32, usize, u64)> {
+/// anyway, from a broadcast or a small table.
+fn key(filter: &KeyFilter, broadcasts: &[u32]) -> Option<(u32, usize, u64)> {
     let stage = filter
         .source
         .node
         .role
         .stage()
-        .filter(|stage| !at_hand.contains(stage))?;
+        .filter(|stage| !broadcasts.contains(stage))?;
     Some((stage, filter.source.column, filter.scan_bytes))
 }
 
-/// Returns the stages of which each task of a node reads all rows anyway, and those that are too
-/// small for a further stage to save time.
-fn at_hand(node: &Node, stages: &[Stage]) -> Vec<u32> {
-    let below = node
-        .children
-        .iter()
-        .flat_map(|child| at_hand(child, stages));
-    let small = node.key_filters.iter().filter(|filter| {
-        filter.source.is_reduced
-            && table_bytes(&filter.source.node, stages) <= filter.partition_bytes
-    });
-    let mut found: Vec<u32> = below.collect();
-    found.extend(small.filter_map(|filter| filter.source.node.role.stage()));
+/// Returns the stages of which each task of a node reads all rows.
+fn broadcasts(node: &Node) -> Vec<u32> {
+    let mut stages: Vec<u32> = node.children.iter().flat_map(broadcasts).collect();
     if let Role::Whole(stage) = node.role {
-        found.push(stage);
+        stages.push(stage);
     }
-    found
+    stages
 }
 
-/// Returns false for all keys of a large table. They would cost a stage, and drop nothing.
-fn may_pay(filter: &KeyFilter, stages: &[Stage]) -> bool {
-    let source = &filter.source;
-    source.is_reduced || table_bytes(&source.node, stages) <= source.bytes_max(filter.scan_bytes)
+/// Returns false for all keys of a large table. They would cost a stage, and drop nothing. Nor
+/// does a short scan wait for the keys of larger tables: it can run beside them instead.
+fn may_pay(filter: &KeyFilter, stages: &[Stage], tuning: Tuning) -> bool {
+    let (source, scan_bytes) = (&filter.source, filter.scan_bytes);
+    let source_bytes = table_bytes(&source.node, stages);
+    if tuning.is_short_scan(scan_bytes) && source_bytes > scan_bytes {
+        return false;
+    }
+    source.is_reduced || source_bytes <= source.bytes_max(scan_bytes)
 }
 
 /// Returns the size of the tables from which the rows of a node come.
