@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use vivat_client::{LeaderClient, NodeView};
 use vivat_shared::attempt::counters::{MAP_CPU_US, REDUCE_CPU_US};
 use vivat_shared::commands::{PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL};
-use vivat_shared::details::OverruledWorker;
+use vivat_shared::details::{OverruledWorker, running_reduces};
 use vivat_shared::files::OPEN_FILES_LABEL;
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::settings;
@@ -102,7 +102,7 @@ pub fn granted_of(job: &JobView) -> String {
     }
     let waiting = &job.waiting_on_workers;
     granted(
-        job.map.running + job.reduce.running,
+        job.map.running + running_reduces(job),
         waiting.maps + waiting.reduces,
     )
 }

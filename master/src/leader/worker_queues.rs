@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use vivat_core::state::Job;
 use vivat_core::view;
 use vivat_shared::attempt::Assignment;
+use vivat_shared::details::running_reduces;
 use vivat_shared::ids::{AttemptId, JobId, TaskId};
 use vivat_shared::view::{JobView, RunningCounts, WaitingOnWorkers};
 
@@ -27,12 +29,15 @@ impl Leader {
         })
     }
 
-    /// Adds up what the running tasks of each job have done.
+    /// Adds up what the running tasks of each job's current round have done.
     fn running_counts(&self, jobs: &BTreeSet<JobId>) -> BTreeMap<JobId, RunningCounts> {
         let mut attempts = self.sessions().counts(jobs);
         // An attempt that was accepted since its heartbeat is in the job's counters.
         self.raft.read(|state| {
-            attempts.retain(|(attempt, _)| view::held_ms(state, *attempt, 0).is_some())
+            attempts.retain(|(attempt, _)| {
+                let round = state.job(attempt.job()).map(Job::round_id);
+                round == Some(attempt.task.round) && view::held_ms(state, *attempt, 0).is_some()
+            })
         });
         // Of a task and its backup, the one that is ahead comes last, and stays.
         attempts.sort_by_key(|(_, counts)| counts.records);
@@ -56,7 +61,7 @@ impl Leader {
         let jobs: BTreeSet<JobId> = views
             .iter()
             .filter(|view| !view.state.is_final())
-            .filter(|view| view.map.running > 0 || view.reduce.running > 0)
+            .filter(|view| view.map.running > 0 || running_reduces(view) > 0)
             .map(|view| view.job_id)
             .collect();
         if jobs.is_empty() {
@@ -73,7 +78,7 @@ impl Leader {
                 // The state may have changed since the view was made.
                 view.waiting_on_workers = WaitingOnWorkers {
                     maps: counts.maps.min(view.map.running),
-                    reduces: counts.reduces.min(view.reduce.running),
+                    reduces: counts.reduces.min(running_reduces(view)),
                 };
             }
         }

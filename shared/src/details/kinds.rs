@@ -12,7 +12,6 @@ use super::{Detail, Rule, Scope};
 use crate::ids::RoundId;
 use crate::stage::ReplanReason;
 use crate::timeline::KillReason;
-use crate::view::TaskCounts;
 
 /// What has become of the inputs of steps without a shuffle.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -73,46 +72,6 @@ impl Detail for StageReads {
         keys_max: u8::MAX,
         ..Rule::SUM
     };
-
-    fn key(&self) -> String {
-        self.stage.clone()
-    }
-}
-
-/// How far a stage is that runs before its turn. Masters add this to a job's view.
-#[derive(Clone, PartialEq, Eq, Message)]
-#[non_exhaustive]
-pub struct EarlyStageTasks {
-    /// See [`StageReads::stage_key`].
-    #[prost(string, tag = "1")]
-    pub stage: String,
-    /// All of its tasks.
-    #[prost(uint32, tag = "2")]
-    pub total: u32,
-    /// Those that are granted.
-    #[prost(uint32, tag = "3")]
-    pub running: u32,
-    /// Those that are done.
-    #[prost(uint32, tag = "4")]
-    pub completed: u32,
-}
-
-impl EarlyStageTasks {
-    /// Describes the stage of this round.
-    #[must_use]
-    pub fn new(round: RoundId, tasks: TaskCounts) -> Self {
-        Self {
-            stage: StageReads::stage_key(round.step, round.round),
-            total: tasks.total,
-            running: tasks.running,
-            completed: tasks.completed,
-        }
-    }
-}
-
-impl Detail for EarlyStageTasks {
-    const KIND: &'static str = "tasks-of-early-stages";
-    const RULE: Rule = Rule::list(u8::MAX).with_scope(Scope::Failure);
 
     fn key(&self) -> String {
         self.stage.clone()

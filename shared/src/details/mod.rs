@@ -20,7 +20,7 @@
 //!
 //! - `DiscardedPlan`: it adds it, and reads if a round was already planned again for a wrong guess
 //!   (`apply/effects/guesses.rs`).
-//! - `KilledAttempts`, `ScheduledRun`, `ScheduleAlert`: it adds them.
+//! - `KilledAttempts`, `ScheduledRun`, `ScheduleAlert`, `EarlyStageTasks`: it adds them.
 //! - `KeyedRequest`: it adds it, and compares a repeated submission with it.
 //! - `Inputs`: it reads the number of failed inputs, for second opinions and the runs of schedules.
 //! - `WrongSetup`, and those of `details/faults.rs`: it decides on partial failures.
@@ -32,6 +32,7 @@ mod backups;
 mod commands;
 mod commits;
 mod dialect;
+mod early_stages;
 mod faults;
 mod joins;
 mod kinds;
@@ -51,6 +52,7 @@ pub use self::backups::*;
 pub use self::commands::*;
 pub use self::commits::*;
 pub use self::dialect::*;
+pub use self::early_stages::*;
 pub use self::faults::*;
 pub use self::joins::*;
 pub use self::kinds::*;

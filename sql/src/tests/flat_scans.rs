@@ -3,11 +3,13 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, Encoding};
+use parquet::file::metadata::{ParquetMetaDataReader, ParquetMetaDataWriter, RowGroupMetaData};
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterVersion};
 use vivat_testkit::dice::Dice;
 use vivat_testkit::seeds::of_simulation;
@@ -91,7 +93,6 @@ fn file(dice: &mut Dice, rows: u64, compression: Compression) -> Vec<u8> {
             dice,
             &[WriterVersion::PARQUET_1_0, WriterVersion::PARQUET_2_0],
         ))
-        .set_encoding(Encoding::PLAIN)
         .set_compression(compression)
         .set_statistics_enabled(one_of(
             dice,
@@ -102,6 +103,10 @@ fn file(dice: &mut Dice, rows: u64, compression: Compression) -> Vec<u8> {
         .set_write_batch_size(page_rows)
         .set_data_page_row_count_limit(page_rows)
         .set_max_row_group_row_count(Some(one_of(dice, &[500, 15_000])));
+    // Otherwise the second version of the format has delta encodings.
+    if dice.chance(60) {
+        properties = properties.set_encoding(Encoding::PLAIN);
+    }
     for field in batch.schema().fields() {
         if *field.data_type() == DataType::Boolean && dice.chance(50) {
             properties =
@@ -111,7 +116,30 @@ fn file(dice: &mut Dice, rows: u64, compression: Compression) -> Vec<u8> {
     let mut writer =
         ArrowWriter::try_new(Vec::new(), batch.schema(), Some(properties.build())).unwrap();
     writer.write(&batch).unwrap();
-    writer.into_inner().unwrap()
+    with_fixed_encodings(writer.into_inner().unwrap())
+}
+
+/// Some writers list the same encodings for each column, whatever its pages have.
+fn with_fixed_encodings(bytes: Vec<u8>) -> Vec<u8> {
+    let bytes = Bytes::from(bytes);
+    let mut footer = ParquetMetaDataReader::new()
+        .parse_and_finish(&bytes)
+        .unwrap()
+        .into_builder();
+    let mut groups = footer.take_row_groups();
+    for chunk in groups.iter_mut().flat_map(RowGroupMetaData::columns_mut) {
+        let fixed = chunk
+            .clone()
+            .into_builder()
+            .set_encodings(vec![Encoding::PLAIN, Encoding::RLE]);
+        *chunk = fixed.clear_page_encoding_stats().build().unwrap();
+    }
+    let mut file = bytes.to_vec();
+    let footer = footer.set_row_groups(groups).build();
+    ParquetMetaDataWriter::new(&mut file, &footer)
+        .finish()
+        .unwrap();
+    file
 }
 
 fn query(dice: &mut Dice) -> String {

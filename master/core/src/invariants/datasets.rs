@@ -10,9 +10,8 @@ use vivat_shared::logs::job_of_log_dataset;
 
 use super::{Violation, ensure};
 use crate::limits::{DATASETS_OPEN_MAX, VALUES_BYTES_MAX, VALUES_MAX};
-use crate::state::{
-    Active, BlockRow, Dataset, DatasetOutput, FileList, Job, OpenRound, Round, Sealed, State,
-};
+use crate::state::open_rounds::OpenRound;
+use crate::state::{Active, BlockRow, Dataset, DatasetOutput, FileList, Job, Round, Sealed, State};
 
 pub(super) fn check(state: &State) -> Vec<Violation> {
     let datasets = state.directory.iter();

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use super::{Violation, ensure};
 use crate::limits::EARLY_STAGES_MAX;
-use crate::state::{EarlyStage, Job, Phase, State};
+use crate::state::open_rounds::EarlyStage;
+use crate::state::{Job, Phase, State};
 
 pub(super) fn check(state: &State) -> Vec<Violation> {
     let checks = |job| [check_job(job), check_stages(job), check_early(job)];

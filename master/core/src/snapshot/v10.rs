@@ -25,13 +25,14 @@ use vivat_shared::view::RoundView;
 use super::v9;
 use crate::state::clock::ClockMarks;
 use crate::state::credit::SlotEnds;
+use crate::state::open_rounds::EarlyStage;
 use crate::state::outages::Outages;
 use crate::state::secrets::AnnouncedSecrets;
 use crate::state::timeline::{Span, SpanEnd};
 use crate::state::times::RunTimes;
 use crate::state::{
-    EarlyStage, HealthRecords, Job, KeptKeys, KeptStages, Lifetime, Memory, Opinions, OwnerLimits,
-    Repeats, Reported, Reuse, Round, Schedules, Stages, State, StoreWait,
+    HealthRecords, Job, KeptKeys, KeptStages, Lifetime, Memory, Opinions, OwnerLimits, Repeats,
+    Reported, Reuse, Round, Schedules, Stages, State, StoreWait,
 };
 
 pub(super) const VERSION: u32 = 10;
@@ -243,6 +244,22 @@ fn files_mut(round: &mut Round) -> impl Iterator<Item = &mut InputFile> {
     )
 }
 
+fn of_stages(id: JobId, stages: &Stages) -> Vec<Added<'_>> {
+    if *stages == Stages::default() {
+        return Vec::new();
+    }
+    let mut added = vec![Added::Stages(id, Cow::Borrowed(stages))];
+    if let Some(identity) = &stages.identity {
+        added.push(Added::PlanIdentity(id, Cow::Borrowed(identity)));
+    }
+    if stages.last_early_round > 0 {
+        added.push(Added::LastEarlyRound(id, stages.last_early_round));
+    }
+    let early = stages.early.iter().map(WholeEarlyStage::new);
+    added.extend(early.map(|stage| Added::EarlyStage(id, Box::new(stage))));
+    added
+}
+
 fn of_job(job: &Job) -> Vec<Added<'_>> {
     let (id, mut added) = (job.id, Vec::new());
     if let Some(round) = job.active().map(|active| active.round()) {
@@ -254,18 +271,11 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
             added.push(Added::RanOn(id, Cow::Borrowed(&round.ran_on)));
         }
     }
-    let stages = job.active().map(|active| &active.stages);
-    if let Some(stages) = stages.filter(|stages| **stages != Stages::default()) {
-        added.push(Added::Stages(id, Cow::Borrowed(stages)));
-        if let Some(identity) = &stages.identity {
-            added.push(Added::PlanIdentity(id, Cow::Borrowed(identity)));
-        }
-        if stages.last_early_round > 0 {
-            added.push(Added::LastEarlyRound(id, stages.last_early_round));
-        }
-        let early = stages.early.iter().map(WholeEarlyStage::new);
-        added.extend(early.map(|stage| Added::EarlyStage(id, Box::new(stage))));
-    }
+    added.extend(
+        job.active()
+            .into_iter()
+            .flat_map(|it| of_stages(id, &it.stages)),
+    );
     if job.kept_stages != KeptStages::default() {
         added.push(Added::KeptStages(id, Cow::Borrowed(&job.kept_stages)));
     }

@@ -11,7 +11,8 @@ use vivat_shared::stage::{PlanIdentity, StageOutline, StageSpec, StagedPlan, met
 use vivat_shared::view::{RELEASE_LABEL, RoundView};
 
 use super::job::{Active, Job, StoredBroadcast};
-use super::{EarlyStage, OpenRound, State, Worker};
+use super::open_rounds::{EarlyStage, OpenRound};
+use super::{State, Worker};
 use crate::level::Level;
 
 /// The stages of a step. They are empty if it has none, before its plan, and after its last stage.

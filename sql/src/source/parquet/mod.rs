@@ -217,6 +217,11 @@ impl Reader {
             })
     }
 
+    /// The errors of a decoder do not name their file.
+    fn note_decoding(&self) {
+        self.notes.decoding(&self.file.file.display);
+    }
+
     fn read_local(&mut self, range: Range<u64>) -> Result<Bytes, ParquetError> {
         let failed = |error| ParquetError::General(self.notes.keep(error));
         let reader = match &mut self.local {
@@ -250,7 +255,7 @@ impl Reader {
         &mut self,
         options: Option<&ArrowReaderOptions>,
     ) -> Result<ParquetMetaData, ParquetError> {
-        self.notes.decoding(&self.file.file.display);
+        self.note_decoding();
         let (bytes, mapping) = (self.file.file.bytes, self.mapping.clone());
         let footer = ParquetMetaDataReader::new()
             .with_arrow_reader_options(options)
@@ -282,7 +287,7 @@ impl AsyncFileReader for Reader {
                 Some(fetch) => fetch.await,
                 None => ranges.into_iter().map(|it| self.read_local(it)).collect(),
             };
-            self.notes.decoding(&self.file.file.display);
+            self.note_decoding();
             read
         };
         read.boxed()
@@ -299,7 +304,7 @@ impl AsyncFileReader for Reader {
                 for_decoder(stored, &self.file.file.display)
             };
             let footer = decoded.get_or_try_init(|| decode).await?.clone();
-            self.notes.decoding(&self.file.file.display);
+            self.note_decoding();
             if let Some(later) = &mut self.later {
                 later.footer = Some(footer.clone());
             }

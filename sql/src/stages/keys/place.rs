@@ -95,7 +95,7 @@ fn filter_sides(stages: &mut [Stage], address: &Address) {
                     stages,
                     &sides[side],
                     (columns[side], &source),
-                    Above::Nothing,
+                    MayFail::Nothing,
                 );
             }
         };
@@ -172,7 +172,7 @@ fn is_reduced(stages: &[Stage], node: &Node) -> bool {
 
 /// Which operators on the way from a join to a scan fail for some values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Above {
+enum MayFail {
     Nothing,
     OnlyAggregates,
     Others,
@@ -183,7 +183,7 @@ fn filter_scans(
     stages: &mut [Stage],
     address: &Address,
     (column, source): (usize, &KeySource),
-    failing: Above,
+    failing: MayFail,
 ) {
     let mut needed = Vec::new();
     source.node.inputs(true, &mut needed);
@@ -194,10 +194,10 @@ fn filter_scans(
     let node = address.node_mut(stages);
     let plan = node.plan.clone();
     // A filter may pass some rows of an unwanted group. Their sum may be 0, and become a divisor.
-    if failing == Above::Others && plan.is::<AggregateExec>() {
+    if failing == MayFail::Others && plan.is::<AggregateExec>() {
         return;
     }
-    if matches!(node.role, Role::Scan { .. }) && makes_room(&mut node.key_filters, source) {
+    if matches!(node.role, Role::Scan { .. }) && try_make_room(&mut node.key_filters, source) {
         let scan_bytes = Scan::from_plan(&plan).map_or(0, Scan::bytes);
         let partition_bytes = scan_bytes / node.partitions().max(1) as u64;
         node.key_filters.push(KeyFilter {
@@ -211,13 +211,13 @@ fn filter_scans(
     }
     let mut below = origins(&plan, column);
     // The rows that a filter adds to an outer join must not meet an operator that they could fail.
-    if failing == Above::Nothing {
+    if failing == MayFail::Nothing {
         below.extend(outer_origins(&plan, column));
     }
     let own = match (may_fail(&plan), plan.is::<AggregateExec>()) {
-        (false, _) => Above::Nothing,
-        (true, true) => Above::OnlyAggregates,
-        (true, false) => Above::Others,
+        (false, _) => MayFail::Nothing,
+        (true, true) => MayFail::OnlyAggregates,
+        (true, false) => MayFail::Others,
     };
     for Origin { child, column } in below {
         if let Some(child) = address.child(stages, child) {
@@ -227,7 +227,7 @@ fn filter_scans(
 }
 
 /// Returns true if a scan can take a further filter. One that surely drops rows may replace another.
-fn makes_room(filters: &mut Vec<KeyFilter>, source: &KeySource) -> bool {
+fn try_make_room(filters: &mut Vec<KeyFilter>, source: &KeySource) -> bool {
     let weakest = filters.iter().position(|filter| !filter.source.is_reduced);
     if let Some(at) = weakest.filter(|_| filters.len() >= FILTERS_MAX && source.is_reduced) {
         filters.remove(at);

@@ -14,7 +14,8 @@ use crate::apply::Context;
 use crate::command::Event;
 use crate::level::Level;
 use crate::limits::{EARLY_STAGES_MAX, OPEN_TASKS_PER_SLOT};
-use crate::state::{DatasetOutput, EarlyStage, Job, Life, Round, State};
+use crate::state::open_rounds::EarlyStage;
+use crate::state::{DatasetOutput, Job, Life, Round, State};
 
 /// Begins as many stages as the job needs to fill the slots for which it was planned.
 pub(in crate::apply) fn begin_early_stages(context: &mut Context<'_>, id: JobId) {

@@ -66,7 +66,8 @@ pub(super) struct Column {
 impl Column {
     pub(super) fn new(
         chunk: Chunk,
-        (stored, kind): (&ColumnChunkMetaData, &Kind),
+        stored: &ColumnChunkMetaData,
+        kind: &Kind,
         rows: usize,
     ) -> Result<Self> {
         Ok(Self {
@@ -165,13 +166,11 @@ impl Column {
     fn later_page(&mut self, row: usize) -> Result<DataPage> {
         let too_few = || damaged("a column has fewer rows than its row group");
         loop {
-            let (next, first) = (
-                self.pages.peek_next_page()?.ok_or_else(too_few)?,
-                self.unread.end,
-            );
-            if let Some(rows) = next
-                .num_levels
-                .filter(|rows| first.saturating_add(*rows) <= row)
+            let first = self.unread.end;
+            // A look at a damaged header may panic, where reading the page gives an error.
+            if row > first
+                && let Some(next) = self.pages.peek_next_page()?
+                && let Some(rows) = next.num_levels.filter(|rows| *rows <= row - first)
             {
                 self.pages.skip_next_page()?;
                 self.unread = first + rows..first + rows;
@@ -186,7 +185,7 @@ impl Column {
             self.unread = first..first + count;
             if self.unread.contains(&row) {
                 let dictionary = self.dictionary.as_ref();
-                return DataPage::new(page, (&self.kind, self.is_nullable), dictionary);
+                return DataPage::new(page, &self.kind, self.is_nullable, dictionary);
             }
         }
     }

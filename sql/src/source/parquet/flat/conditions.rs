@@ -10,7 +10,7 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatc
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, conjunction, split_conjunction};
@@ -19,15 +19,16 @@ use datafusion::physical_expr_common::physical_expr::{is_volatile, snapshot_gene
 use super::column::Window;
 use crate::bits::pack;
 use crate::differences::has_watch;
+use crate::trees::RewriteTree;
 
 type ExprRef = Arc<dyn PhysicalExpr>;
 
-/// A test that does not pay rests for ever more windows, but at most for so many.
-const RESTING_WINDOWS_MAX: u32 = 32;
+/// A test that does not pay skips ever more windows, but at most so many.
+const BACKOFF_WINDOWS_MAX: u32 = 32;
 
 /// Expressions over some columns of a file.
 #[derive(Debug)]
-pub(super) struct Formulas {
+pub(super) struct Projection {
     /// The numbers of those columns.
     pub(super) columns: Vec<usize>,
     schema: SchemaRef,
@@ -39,7 +40,7 @@ fn columns_of(expressions: &[ExprRef]) -> Vec<usize> {
     Vec::from_iter(BTreeSet::from_iter(columns.map(|column| column.index())))
 }
 
-impl Formulas {
+impl Projection {
     pub(super) fn new(expressions: Vec<ExprRef>, file: &Schema) -> Result<Self> {
         let columns = columns_of(&expressions);
         let renumber = |part: ExprRef| {
@@ -53,7 +54,7 @@ impl Formulas {
         };
         let expressions = expressions
             .into_iter()
-            .map(|expression| Ok(expression.transform_up(renumber)?.data))
+            .map(|expression| Ok(expression.rewrite_up(renumber)?.data))
             .collect::<Result<_>>()?;
         // A dictionary is tested with a null.
         let fields = columns
@@ -80,13 +81,13 @@ impl Formulas {
 /// The conditions over one set of columns.
 #[derive(Debug)]
 pub(super) struct Test {
-    pub(super) formulas: Formulas,
-    /// It is the threshold of a sort, so its verdict on a value soon is out of date.
+    pub(super) projection: Projection,
+    /// It is the threshold of a sort, so its result on a value soon is out of date.
     pub(super) is_changing: bool,
     /// The share of the last rows that passed.
     passing: f64,
-    rests_for: u32,
-    next_rest: u32,
+    windows_to_skip: u32,
+    backoff: u32,
 }
 
 impl Test {
@@ -107,19 +108,19 @@ impl Test {
         }
         let test = |((_, is_changing), conditions): (_, Vec<ExprRef>)| {
             Ok(Self {
-                formulas: Formulas::new(vec![conjunction(conditions)], file)?,
+                projection: Projection::new(vec![conjunction(conditions)], file)?,
                 is_changing,
                 passing: 0.5,
-                rests_for: 0,
-                next_rest: 1,
+                windows_to_skip: 0,
+                backoff: 1,
             })
         };
         sets.into_iter().map(test).collect()
     }
 
     /// Returns which rows pass. Another condition may guard this one, so all pass if it fails.
-    pub(super) fn verdicts(&self, columns: Vec<ArrayRef>, rows: usize) -> BooleanBuffer {
-        let results = self.formulas.evaluate(columns, rows).unwrap_or_default();
+    pub(super) fn results(&self, columns: Vec<ArrayRef>, rows: usize) -> BooleanBuffer {
+        let results = self.projection.evaluate(columns, rows).unwrap_or_default();
         match results.first().and_then(|result| result.as_boolean_opt()) {
             Some(result) => match result.nulls() {
                 Some(nulls) => result.values() & nulls.inner(),
@@ -135,21 +136,21 @@ impl Test {
     }
 
     /// Returns false if the test should leave out this window.
-    pub(super) fn takes_turn(&mut self) -> bool {
-        let rests = self.rests_for > 0;
-        self.rests_for -= u32::from(rests);
-        !rests
+    pub(super) fn is_due(&mut self) -> bool {
+        let skips = self.windows_to_skip > 0;
+        self.windows_to_skip -= u32::from(skips);
+        !skips
     }
 
-    /// Notes that `passed` of `tested` rows have passed. Testing a row has cost this share of
-    /// decoding it.
-    pub(super) fn note(&mut self, [passed, tested]: [usize; 2], cost_share: f64) {
-        self.passing = self.passing.midpoint(passed as f64 / tested as f64);
-        if cost_share + passed as f64 / tested as f64 <= 1.0 {
-            self.next_rest = 1;
+    /// Notes the share of a window's rows that has passed, and what testing a row has cost, as a
+    /// share of decoding it.
+    pub(super) fn note(&mut self, passing: f64, cost_share: f64) {
+        self.passing = self.passing.midpoint(passing);
+        if cost_share + passing <= 1.0 {
+            self.backoff = 1;
         } else {
-            self.rests_for = self.next_rest;
-            self.next_rest = RESTING_WINDOWS_MAX.min(self.next_rest * 2);
+            self.windows_to_skip = self.backoff;
+            self.backoff = BACKOFF_WINDOWS_MAX.min(self.backoff * 2);
         }
     }
 }
@@ -157,27 +158,27 @@ impl Test {
 #[expect(clippy::cast_possible_truncation, reason = "a window has few rows")]
 impl Window {
     /// Keeps those of the wanted rows whose bit is set.
-    pub(super) fn keep(&mut self, verdicts: &BooleanBuffer) {
-        if verdicts.count_set_bits() == verdicts.len() {
+    pub(super) fn keep(&mut self, results: &BooleanBuffer) {
+        if results.count_set_bits() == results.len() {
             return;
         }
-        let passed = verdicts.set_indices();
+        let passed = results.set_indices();
         self.wanted = Some(match &self.wanted {
             Some(wanted) => passed.map(|at| wanted[at]).collect(),
             None => passed.map(|at| at as u32).collect(),
         });
     }
 
-    /// Keeps the wanted rows whose code has passed. The last verdict is that of a null.
-    pub(super) fn keep_codes(&mut self, codes: &[u32], verdicts: &[bool]) {
-        let Some(last) = verdicts.len().checked_sub(1) else {
+    /// Keeps the wanted rows whose code has passed. The last result is that of a null.
+    pub(super) fn keep_codes(&mut self, codes: &[u32], results: &[bool]) {
+        let Some(last) = results.len().checked_sub(1) else {
             return;
         };
-        let passes = |code: u32| verdicts[last.min(code as usize)];
+        let passes = |code: u32| results[last.min(code as usize)];
         let Some(wanted) = &mut self.wanted else {
             return self.keep(&pack(codes, passes));
         };
-        // No branch depends on a verdict.
+        // No branch depends on a result.
         let mut kept = 0;
         for at in 0..wanted.len() {
             let row = wanted[at];

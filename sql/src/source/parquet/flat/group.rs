@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::common::Result;
+use parquet::arrow::arrow_reader::RowSelection;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 
 use super::chunk::{Chunk, SharedReader};
 use super::column::{Column, Window};
-use super::conditions::{Formulas, Test};
+use super::conditions::{Projection, Test};
 use super::values::Kind;
 use crate::source::parquet::ahead::bytes_of;
 
@@ -36,12 +38,13 @@ pub(super) struct File {
 
 pub(super) struct Group {
     file: Arc<File>,
-    number: usize,
+    pub(super) number: usize,
     rows: usize,
-    next_row: usize,
+    /// The rows of the last window.
+    window: Range<usize>,
     columns: BTreeMap<usize, Column>,
-    /// By the number of a test, its verdicts on the dictionary of its column.
-    verdicts: BTreeMap<usize, Vec<bool>>,
+    /// By the number of a test, its results on the dictionary of its column.
+    results: BTreeMap<usize, Vec<bool>>,
 }
 
 impl Group {
@@ -50,9 +53,9 @@ impl Group {
             rows: usize::try_from(file.footer.row_group(number).num_rows()).unwrap_or(0),
             file,
             number,
-            next_row: 0,
+            window: 0..0,
             columns: BTreeMap::new(),
-            verdicts: BTreeMap::new(),
+            results: BTreeMap::new(),
         }
     }
 
@@ -73,15 +76,23 @@ impl Group {
     #[expect(clippy::cast_possible_truncation, reason = "it is an estimate")]
     pub(super) fn next_window(
         &mut self,
-        output: &Formulas,
+        output: &Projection,
         batch_rows: usize,
         passing: f64,
     ) -> Option<Window> {
         let fitting = WINDOW_BYTES_MAX / self.row_cost(&output.columns) / batch_rows as f64;
         let batches = ((1.0 / passing).min(fitting) as usize).clamp(1, WINDOW_BATCHES_MAX);
-        let rows = self.next_row..self.rows.min(self.next_row + batches * batch_rows);
-        self.next_row = rows.end;
+        let rows = self.window.end..self.rows.min(self.window.end + batches * batch_rows);
+        self.window = rows.clone();
         (!rows.is_empty()).then_some(Window { rows, wanted: None })
+    }
+
+    /// Returns the rows from the start of the last window on.
+    pub(super) fn unread(&self) -> RowSelection {
+        RowSelection::from_consecutive_ranges(
+            std::iter::once(self.window.start..self.rows),
+            self.rows,
+        )
     }
 
     async fn column(&mut self, number: usize) -> Result<&mut Column> {
@@ -91,7 +102,7 @@ impl Group {
                 let (leaf, kind) = &self.file.leaves[&number];
                 let stored = self.file.footer.row_group(self.number).column(*leaf);
                 let chunk = Chunk::open(&self.file.reader, bytes_of(stored)).await?;
-                place.insert(Column::new(chunk, (stored, kind), self.rows)?)
+                place.insert(Column::new(chunk, stored, kind, self.rows)?)
             }
         })
     }
@@ -114,10 +125,10 @@ impl Group {
         &mut self,
         window: &mut Window,
         tests: &mut [Test],
-        output: &Formulas,
+        output: &Projection,
     ) -> Result<()> {
         let output_cost = self.row_cost(&output.columns);
-        let cost = |test: &Test| self.row_cost(&test.formulas.columns);
+        let cost = |test: &Test| self.row_cost(&test.projection.columns);
         let mut order: Vec<_> = tests.iter().map(cost).enumerate().collect();
         order.sort_by(|one, other| {
             let [one, other] = [one, other].map(|(number, cost)| tests[*number].rank(*cost));
@@ -125,16 +136,16 @@ impl Group {
         });
         for (number, mut cost) in order {
             let (test, tested) = (&mut tests[number], window.count());
-            if tested == 0 || !test.takes_turn() {
+            if tested == 0 || !test.is_due() {
                 continue;
             }
             if self.filter_by_codes(window, number, test).await? {
                 cost = CODE_COST;
             } else if cost < output_cost {
-                let values = self.values(&test.formulas.columns, window).await?;
-                window.keep(&test.verdicts(values, tested));
+                let values = self.values(&test.projection.columns, window).await?;
+                window.keep(&test.results(values, tested));
             }
-            test.note([window.count(), tested], cost / output_cost);
+            test.note(window.count() as f64 / tested as f64, cost / output_cost);
         }
         Ok(())
     }
@@ -146,27 +157,27 @@ impl Group {
         number: usize,
         test: &Test,
     ) -> Result<bool> {
-        let ([column], false) = (&test.formulas.columns[..], test.is_changing) else {
+        let ([column], false) = (&test.projection.columns[..], test.is_changing) else {
             return Ok(false);
         };
         let rows_to_test = (self.rows - window.rows.start) / window.rows.len() * window.count();
-        let known = self.verdicts.remove(&number);
-        let verdicts = match (self.column(*column).await?.codes(window)?, known) {
-            (Some((_, codes)), Some(verdicts)) => {
-                window.keep_codes(codes, &verdicts);
-                verdicts
+        let known = self.results.remove(&number);
+        let results = match (self.column(*column).await?.codes(window)?, known) {
+            (Some((_, codes)), Some(results)) => {
+                window.keep_codes(codes, &results);
+                results
             }
             (Some((dictionary, codes)), None)
                 if dictionary.count * ROWS_PER_VALUE_MIN <= rows_to_test =>
             {
-                let verdicts = test.verdicts(vec![dictionary.with_null()?], dictionary.count + 1);
-                let verdicts = Vec::from_iter(&verdicts);
-                window.keep_codes(codes, &verdicts);
-                verdicts
+                let results = test.results(vec![dictionary.with_null()?], dictionary.count + 1);
+                let results = Vec::from_iter(&results);
+                window.keep_codes(codes, &results);
+                results
             }
             (Some(_) | None, _) => return Ok(false),
         };
-        self.verdicts.insert(number, verdicts);
+        self.results.insert(number, results);
         Ok(true)
     }
 }

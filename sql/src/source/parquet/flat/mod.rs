@@ -5,19 +5,22 @@
 //! and the other columns are decoded only at the rows that are left:
 //!
 //! ```text
-//! day    codes  3 3 0 1 1 3 2 1     verdicts on the dictionary: no, yes, no, no
+//! day    codes  3 3 0 1 1 3 2 1     results on the dictionary: no, yes, no, no
 //! wanted rows         3 4     7
 //! price  codes  . . . 9 2 . . 5  -> three values
 //! ```
 //!
 //! The library still reads footers and pages, and DataFusion judges the statistics. A file goes to
 //! DataFusion whole if a needed column is nested, or has a rare type or encoding. So do files with
-//! deleted rows, and those whose Bloom filters may save more. Damage is found only in what is read.
+//! deleted rows, and those whose Bloom filters may save more. Some writers list wrong encodings in
+//! the footer, so DataFusion also takes over at a page of another one. Damage is found only in what
+//! is read.
 
 mod chunk;
 mod column;
 mod conditions;
 mod group;
+mod number;
 mod page;
 mod runs;
 mod split;
@@ -27,6 +30,7 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::physical_plan::parquet::ParquetAccessPlan;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig, FileScanConfigBuilder};
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::execution::TaskContext;
@@ -68,7 +72,13 @@ pub(in crate::source) fn scan(config: FileScanConfig) -> Plan {
     Leaf::named(planned.name(), &planned, 1, move |_, task| {
         let config = config.clone();
         let batches = stream::iter(entries.clone())
-            .then(move |entry| open(config.clone(), entry, task.clone()))
+            .then(move |entry| {
+                open(Library {
+                    config: config.clone(),
+                    entry,
+                    task: task.clone(),
+                })
+            })
             .try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(
             schema.clone(),
@@ -77,19 +87,33 @@ pub(in crate::source) fn scan(config: FileScanConfig) -> Plan {
     })
 }
 
-async fn open(
+async fn open(library: Library) -> Result<Batches> {
+    match Split::open(&library).await? {
+        Some(split) => {
+            probe::note_choice("flat_scan");
+            Ok(split.batches(library))
+        }
+        None => library.read(),
+    }
+}
+
+/// DataFusion's scan of one split.
+struct Library {
     config: Arc<FileScanConfig>,
     entry: PartitionedFile,
     task: Arc<TaskContext>,
-) -> Result<Batches> {
-    let batch_rows = task.session_config().batch_size();
-    if let Some(batches) = Split::open(&config, &entry, batch_rows).await? {
-        probe::note_choice("flat_scan");
-        return Ok(batches);
+}
+
+impl Library {
+    fn read(self) -> Result<Batches> {
+        let alone = FileScanConfigBuilder::from(FileScanConfig::clone(&self.config))
+            .with_file_groups(vec![FileGroup::new(vec![self.entry])]);
+        let scan = DataSourceExec::from_data_source(alone.build());
+        Ok(scan.execute(0, self.task)?.boxed())
     }
-    let alone = FileScanConfigBuilder::from(FileScanConfig::clone(&config))
-        .with_file_groups(vec![FileGroup::new(vec![entry])]);
-    Ok(DataSourceExec::from_data_source(alone.build())
-        .execute(0, task)?
-        .boxed())
+
+    fn read_only(mut self, rows: ParquetAccessPlan) -> Result<Batches> {
+        self.entry = self.entry.with_extension(rows);
+        self.read()
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parquet::basic::Encoding;
 use parquet::column::page::Page;
-use parquet::errors::Result;
+use parquet::errors::{ParquetError, Result};
 
 use super::damaged;
 use super::runs::Runs;
@@ -28,7 +28,7 @@ static POSITIONS: [[u8; 8]; 256] = {
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     /// A bit for each row that has a value.
-    marks: Vec<u64>,
+    validity: Vec<u64>,
     /// The codes of those rows.
     codes: Vec<u32>,
 }
@@ -44,7 +44,7 @@ enum Codes {
 pub(super) struct DataPage {
     pub(super) values: Arc<Values>,
     /// `None` if the column has no nulls.
-    marks: Option<Runs>,
+    validity: Option<Runs>,
     codes: Codes,
 }
 
@@ -106,19 +106,20 @@ impl Codes {
 }
 
 #[cold]
-fn no_value() -> parquet::errors::ParquetError {
+fn no_value() -> ParquetError {
     damaged("a page names a value that it does not have")
 }
 
 impl DataPage {
     pub(super) fn new(
         page: Page,
-        (kind, is_nullable): (&Kind, bool),
+        kind: &Kind,
+        is_nullable: bool,
         dictionary: Option<&Arc<Values>>,
     ) -> Result<Self> {
         let (rows, encoding) = (page.num_values() as usize, page.encoding());
         let mut bytes = page.buffer().clone();
-        let marks = match page {
+        let validity = match page {
             Page::DataPage { .. } if !is_nullable => None,
             Page::DataPage {
                 def_level_encoding: Encoding::RLE,
@@ -156,29 +157,31 @@ impl DataPage {
             }
             _ => return Err(unlisted()),
         };
-        let marks = marks.map(|marks| Runs::new(marks, 1)).transpose()?;
+        let validity = validity
+            .map(|validity| Runs::new(validity, 1))
+            .transpose()?;
         Ok(Self {
             values,
-            marks,
+            validity,
             codes,
         })
     }
 
-    /// Passes the marks of so many rows. If some may be null, returns how many have a value.
-    fn read_marks(&mut self, rows: usize, scratch: &mut Scratch) -> Result<Option<usize>> {
-        let Some(marks) = &mut self.marks else {
+    /// Passes the bits of so many rows. If some may be null, returns how many have a value.
+    fn read_validity(&mut self, rows: usize, scratch: &mut Scratch) -> Result<Option<usize>> {
+        let Some(validity) = &mut self.validity else {
             return Ok(None);
         };
-        if rows == 0 || marks.skip_ones(rows)? {
+        if rows == 0 || validity.skip_ones(rows)? {
             return Ok(None);
         }
-        marks.read_bits(rows, &mut scratch.marks).map(Some)
+        validity.read_bits(rows, &mut scratch.validity).map(Some)
     }
 
     pub(super) fn skip(&mut self, mut rows: usize, scratch: &mut Scratch) -> Result<()> {
         while rows > 0 {
             let step = rows.min(usize::from(u16::MAX));
-            let values = self.read_marks(step, scratch)?.unwrap_or(step);
+            let values = self.read_validity(step, scratch)?.unwrap_or(step);
             self.codes.skip(values)?;
             rows -= step;
         }
@@ -187,19 +190,19 @@ impl DataPage {
 
     /// Fills `out` with the codes of the next rows. Returns true if some may be [`NULL`].
     pub(super) fn read(&mut self, out: &mut [u32], scratch: &mut Scratch) -> Result<bool> {
-        let Some(values) = self.read_marks(out.len(), scratch)? else {
+        let Some(values) = self.read_validity(out.len(), scratch)? else {
             return self.codes.read(out, self.values.count).map(|()| false);
         };
-        let Scratch { marks, codes } = scratch;
+        let Scratch { validity, codes } = scratch;
         codes.resize(codes.len().max(values + 8), 0);
         self.codes.read(&mut codes[..values], self.values.count)?;
 
         let (mut next, mut own) = (0, [NULL; 16]);
         let mut spread = |group: usize| {
-            let mark = marks[group / 8].to_le_bytes()[group % 8];
+            let byte = validity[group / 8].to_le_bytes()[group % 8];
             own[..8].copy_from_slice(&codes[next..next + 8]);
-            next += mark.count_ones() as usize;
-            POSITIONS[usize::from(mark)].map(|at| own[usize::from(at) % 16])
+            next += byte.count_ones() as usize;
+            POSITIONS[usize::from(byte)].map(|at| own[usize::from(at) % 16])
         };
         let (groups, rest) = out.as_chunks_mut::<8>();
         for (number, group) in groups.iter_mut().enumerate() {
@@ -216,17 +219,17 @@ impl DataPage {
         wanted: impl Iterator<Item = usize>,
         scratch: &mut Scratch,
     ) -> Result<bool> {
-        let values = self.read_marks(out.len(), scratch)?;
+        let values = self.read_validity(out.len(), scratch)?;
         // The words before `word` have `before` values, and the codes of `passed` have been read.
         let (mut word, mut before, mut passed) = (0, 0, 0);
         for row in wanted {
             let mut position = row;
             if values.is_some() {
                 while word < row / 64 {
-                    before += scratch.marks[word].count_ones() as usize;
+                    before += scratch.validity[word].count_ones() as usize;
                     word += 1;
                 }
-                let up_to_row = scratch.marks[word] << (63 - row % 64);
+                let up_to_row = scratch.validity[word] << (63 - row % 64);
                 if up_to_row >> 63 == 0 {
                     out[row] = NULL;
                     continue;
@@ -244,6 +247,7 @@ impl DataPage {
     }
 }
 
-fn unlisted() -> parquet::errors::ParquetError {
-    damaged("a page has an encoding that the footer does not list")
+/// With this kind of error, the library takes over.
+fn unlisted() -> ParquetError {
+    ParquetError::NYI("an encoding that the footer does not list".to_owned())
 }

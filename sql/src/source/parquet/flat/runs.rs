@@ -68,13 +68,15 @@ fn unpack<const WIDTH: usize>(bytes: &[u8], groups: &mut [[u32; GROUP]]) {
 
 type Unpack = fn(&[u8], &mut [[u32; GROUP]]);
 
-macro_rules! for_widths {
-    ($($width:literal)*) => { [$(unpack::<$width>),*] };
-}
-
-static UNPACK: [Unpack; WIDTH_MAX + 1] = for_widths!(
-    0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31 32
-);
+#[rustfmt::skip]
+static UNPACK: [Unpack; WIDTH_MAX + 1] = [
+    unpack::<0>, unpack::<1>, unpack::<2>, unpack::<3>, unpack::<4>, unpack::<5>,
+    unpack::<6>, unpack::<7>, unpack::<8>, unpack::<9>, unpack::<10>, unpack::<11>,
+    unpack::<12>, unpack::<13>, unpack::<14>, unpack::<15>, unpack::<16>, unpack::<17>,
+    unpack::<18>, unpack::<19>, unpack::<20>, unpack::<21>, unpack::<22>, unpack::<23>,
+    unpack::<24>, unpack::<25>, unpack::<26>, unpack::<27>, unpack::<28>, unpack::<29>,
+    unpack::<30>, unpack::<31>, unpack::<32>,
+];
 
 impl Runs {
     pub(super) fn new(bytes: Bytes, width: usize) -> Result<Self> {

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::parquet_config::RowGroupRangeAssignment;
-use datafusion::common::{Result, internal_datafusion_err};
+use datafusion::common::{DataFusionError, Result, internal_datafusion_err};
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::FileScanConfig;
 use datafusion::datasource::physical_plan::parquet::{
-    ParquetAccessPlan, ParquetFileMetrics, RowGroupAccessPlanFilter,
+    ParquetAccessPlan, ParquetFileMetrics, RowGroupAccess, RowGroupAccessPlanFilter,
     apply_file_schema_type_coercions,
 };
 use datafusion::physical_expr::expressions::lit;
@@ -25,9 +25,11 @@ use parking_lot::Mutex;
 use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::arrow::parquet_to_arrow_schema;
 use parquet::basic::Encoding;
+use parquet::errors::ParquetError;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 
-use super::conditions::{Formulas, Test};
+use super::Library;
+use super::conditions::{Projection, Test};
 use super::group::{File, Group, Leaves};
 use super::values::Kind;
 use crate::source::parquet::Reader;
@@ -41,7 +43,7 @@ pub(super) struct Split {
     groups: Groups,
     current: Option<Group>,
     tests: Vec<Test>,
-    output: Formulas,
+    output: Projection,
     schema: SchemaRef,
     batch_rows: usize,
     /// The share of the last window's rows that passed all tests.
@@ -121,24 +123,18 @@ impl Groups {
 
 #[expect(deprecated, reason = "old writers list it for levels that they lack")]
 fn has_known_encodings(chunk: &ColumnChunkMetaData) -> bool {
-    let listed = chunk.encodings_mask();
-    let has_levels = chunk.column_descr().max_def_level() == 0 || listed.is_set(Encoding::RLE);
+    use Encoding::{BIT_PACKED, PLAIN, PLAIN_DICTIONARY, RLE, RLE_DICTIONARY};
     // The library panics at a negative offset.
     let start = chunk
         .dictionary_page_offset()
         .unwrap_or(chunk.data_page_offset());
-    start.min(chunk.compressed_size()) >= 0
-        && (has_levels || !listed.is_set(Encoding::BIT_PACKED))
-        && chunk.encodings().all(|encoding| {
-            matches!(
-                encoding,
-                Encoding::PLAIN
-                    | Encoding::PLAIN_DICTIONARY
-                    | Encoding::RLE_DICTIONARY
-                    | Encoding::RLE
-                    | Encoding::BIT_PACKED
-            )
-        })
+    let is_known = |it| {
+        matches!(
+            it,
+            PLAIN | PLAIN_DICTIONARY | RLE_DICTIONARY | RLE | BIT_PACKED
+        )
+    };
+    start.min(chunk.compressed_size()) >= 0 && chunk.encodings().all(is_known)
 }
 
 /// Returns the columns of a file, with the types of texts that the table has.
@@ -171,21 +167,18 @@ fn with_path_values(
 }
 
 impl Split {
-    /// Returns the rows of a split, or `None` if DataFusion must read it.
-    pub(super) async fn open(
-        config: &FileScanConfig,
-        entry: &PartitionedFile,
-        batch_rows: usize,
-    ) -> Result<Option<Batches>> {
+    /// Returns `None` if DataFusion must read the split.
+    pub(super) async fn open(library: &Library) -> Result<Option<Self>> {
+        let Library {
+            config,
+            entry,
+            task,
+        } = library;
         let opened = Opened::from_entry(entry)?;
         let (Some(adapters), true) = (&config.expr_adapter_factory, opened.reads_all_rows) else {
             return Ok(None);
         };
         let (predicate, output) = with_path_values(config, entry)?;
-        let (notes, display) = (
-            opened.notes.clone(),
-            opened.split.whole.file.display.clone(),
-        );
         let mut reader = Reader::for_split(entry, opened);
         let footer = reader.get_metadata(None).await?;
         let columns = file_columns(&footer, config.file_schema())?;
@@ -194,7 +187,7 @@ impl Split {
         let adapt = |expression| simplifier.simplify(adapter.rewrite(expression)?);
         let predicate = adapt(predicate)?;
         let output = output.into_iter().map(adapt).collect::<Result<_>>()?;
-        let output = Formulas::new(output, &columns)?;
+        let output = Projection::new(output, &columns)?;
         let tests = Test::from_predicate(&predicate, &columns)?;
 
         let mut own =
@@ -213,7 +206,7 @@ impl Split {
             generation: None,
         };
         let pruning = groups.prune(&footer);
-        let tested = tests.iter().flat_map(|test| &test.formulas.columns);
+        let tested = tests.iter().flat_map(|test| &test.projection.columns);
         let needed = tested.chain(&output.columns).copied();
         let Some(leaves) = groups.leaves(&footer, needed) else {
             return Ok(None);
@@ -227,36 +220,54 @@ impl Split {
             return Ok(None);
         }
 
-        let split = Self {
+        Ok(Some(Self {
             file: Arc::new(file),
             groups,
             current: None,
             tests,
             output,
             schema: config.projected_schema()?,
-            batch_rows,
+            batch_rows: task.session_config().batch_size(),
             passing: 1.0,
-        };
-        // The errors of a decoder do not name their file.
-        let batches = split
-            .batches()
-            .inspect_err(move |_| notes.decoding(&display));
-        Ok(Some(batches.boxed()))
+        }))
     }
 
-    fn batches(self) -> Batches {
-        let batch_rows = self.batch_rows;
-        let windows = stream::try_unfold(self, |mut split| async move {
-            Result::<_>::Ok(split.next_rows().await?.map(|rows| (rows, split)))
+    pub(super) fn batches(self, library: Library) -> Batches {
+        let windows = stream::try_unfold(Some((self, library)), |unread| async move {
+            let Some((mut split, library)) = unread else {
+                return Ok(None);
+            };
+            match split.next_rows().await {
+                Ok(None) => Ok(None),
+                Ok(Some(rows)) => Ok(Some((
+                    slices(rows, split.batch_rows),
+                    Some((split, library)),
+                ))),
+                Err(DataFusionError::ParquetError(error))
+                    if matches!(*error, ParquetError::NYI(_)) =>
+                {
+                    Ok(Some((library.read_only(split.unread())?, None)))
+                }
+                Err(error) => {
+                    split.file.reader.lock().note_decoding();
+                    Err(error)
+                }
+            }
         });
-        let slices = windows.map_ok(move |all| {
-            let rows = all.num_rows();
-            let starts = (0..rows).step_by(batch_rows);
-            stream::iter(
-                starts.map(move |start| Ok(all.slice(start, batch_rows.min(rows - start)))),
-            )
-        });
-        slices.try_flatten().boxed()
+        windows.try_flatten().boxed()
+    }
+
+    /// Returns the rows from the start of the last window on.
+    fn unread(&self) -> ParquetAccessPlan {
+        let mut rows = ParquetAccessPlan::new_none(self.file.footer.num_row_groups());
+        self.groups
+            .numbers
+            .iter()
+            .for_each(|number| rows.scan(*number));
+        if let Some(group) = &self.current {
+            rows.set(group.number, RowGroupAccess::Selection(group.unread()));
+        }
+        rows
     }
 
     /// Returns the rows of the next window in which some pass.
@@ -293,4 +304,10 @@ impl Split {
             }
         }
     }
+}
+
+fn slices(all: RecordBatch, batch_rows: usize) -> Batches {
+    let rows = all.num_rows();
+    let slice = move |start| Ok(all.slice(start, batch_rows.min(rows - start)));
+    stream::iter((0..rows).step_by(batch_rows).map(slice)).boxed()
 }

@@ -18,6 +18,7 @@ use parquet::errors::Result;
 use parquet::schema::types::ColumnDescriptor;
 
 use super::damaged;
+use super::number::Number;
 use crate::bits::pack;
 
 /// The code of a row without a value.
@@ -41,41 +42,31 @@ pub(super) struct Kind {
     gather: Gather,
 }
 
-/// Returns the function for values that are `$stored` numbers, and become those of `$arrow`.
-macro_rules! numbers {
-    ($stored:ty, $arrow:ty) => {
-        |values, codes, nulls| {
-            let convert = |bytes| <$stored>::from_le_bytes(bytes) as _;
-            Ok(values.numbers::<$arrow, { size_of::<$stored>() }>(codes, nulls, convert))
-        }
-    };
-}
-
 impl Kind {
     /// Returns `None` unless this module decodes such a column.
-    #[expect(clippy::cast_possible_truncation, reason = "the type states the range")]
     pub(super) fn new(column: &ColumnDescriptor, data_type: &DataType) -> Option<Self> {
         use DataType::{Decimal128, Timestamp};
         use PhysicalType::{
             BOOLEAN, BYTE_ARRAY, DOUBLE, FIXED_LEN_BYTE_ARRAY, FLOAT, INT32, INT64,
         };
+        use TimeUnit::{Microsecond, Millisecond, Nanosecond};
         let gather: Gather = match (column.physical_type(), data_type) {
-            (INT32, DataType::Int8) => numbers!(i32, Int8Type),
-            (INT32, DataType::Int16) => numbers!(i32, Int16Type),
-            (INT32, DataType::Int32) => numbers!(i32, Int32Type),
-            (INT32, DataType::UInt8) => numbers!(u32, UInt8Type),
-            (INT32, DataType::UInt16) => numbers!(u32, UInt16Type),
-            (INT32, DataType::UInt32) => numbers!(u32, UInt32Type),
-            (INT32, DataType::Date32) => numbers!(i32, Date32Type),
-            (INT32, Decimal128(..)) => numbers!(i32, Decimal128Type),
-            (INT64, DataType::Int64) => numbers!(i64, Int64Type),
-            (INT64, DataType::UInt64) => numbers!(u64, UInt64Type),
-            (INT64, Decimal128(..)) => numbers!(i64, Decimal128Type),
-            (INT64, Timestamp(TimeUnit::Millisecond, _)) => numbers!(i64, TimestampMillisecondType),
-            (INT64, Timestamp(TimeUnit::Microsecond, _)) => numbers!(i64, TimestampMicrosecondType),
-            (INT64, Timestamp(TimeUnit::Nanosecond, _)) => numbers!(i64, TimestampNanosecondType),
-            (FLOAT, DataType::Float32) => numbers!(f32, Float32Type),
-            (DOUBLE, DataType::Float64) => numbers!(f64, Float64Type),
+            (INT32, DataType::Int8) => Values::numbers::<Int8Type, 4>,
+            (INT32, DataType::Int16) => Values::numbers::<Int16Type, 4>,
+            (INT32, DataType::Int32) => Values::numbers::<Int32Type, 4>,
+            (INT32, DataType::UInt8) => Values::numbers::<UInt8Type, 4>,
+            (INT32, DataType::UInt16) => Values::numbers::<UInt16Type, 4>,
+            (INT32, DataType::UInt32) => Values::numbers::<UInt32Type, 4>,
+            (INT32, DataType::Date32) => Values::numbers::<Date32Type, 4>,
+            (INT32, Decimal128(..)) => Values::numbers::<Decimal128Type, 4>,
+            (INT64, DataType::Int64) => Values::numbers::<Int64Type, 8>,
+            (INT64, DataType::UInt64) => Values::numbers::<UInt64Type, 8>,
+            (INT64, Decimal128(..)) => Values::numbers::<Decimal128Type, 8>,
+            (INT64, Timestamp(Millisecond, _)) => Values::numbers::<TimestampMillisecondType, 8>,
+            (INT64, Timestamp(Microsecond, _)) => Values::numbers::<TimestampMicrosecondType, 8>,
+            (INT64, Timestamp(Nanosecond, _)) => Values::numbers::<TimestampNanosecondType, 8>,
+            (FLOAT, DataType::Float32) => Values::numbers::<Float32Type, 4>,
+            (DOUBLE, DataType::Float64) => Values::numbers::<Float64Type, 8>,
             (FIXED_LEN_BYTE_ARRAY, Decimal128(..)) => Values::long_decimals,
             (BOOLEAN, DataType::Boolean) => Values::booleans,
             (BYTE_ARRAY, DataType::Utf8View) => Values::texts,
@@ -151,20 +142,21 @@ impl Values {
         self.gather(&codes, true)
     }
 
-    /// A null gets the last value, so that the loop has no branch.
-    #[inline]
-    fn numbers<T: ArrowPrimitiveType, const BYTES: usize>(
+    /// Decodes numbers that are stored in `BYTES` each. A null gets the last one, so that the loop
+    /// has no branch.
+    fn numbers<T: ArrowPrimitiveType<Native: Number>, const BYTES: usize>(
         &self,
         codes: &[u32],
         nulls: Option<NullBuffer>,
-        convert: impl Fn([u8; BYTES]) -> T::Native,
-    ) -> ArrayRef {
-        let stored = &self.bytes.as_chunks().0[..self.count];
+    ) -> Result<ArrayRef> {
+        let stored = &self.bytes.as_chunks::<BYTES>().0[..self.count];
         let last = stored.len().checked_sub(1).expect("`gather` has checked");
-        let numbers = codes
-            .iter()
-            .map(|code| convert(stored[last.min(*code as usize)]));
-        self.array::<T>(numbers.collect(), nulls)
+        let number = |code: &u32| {
+            let mut word = [0; 8];
+            word[8 - BYTES..].copy_from_slice(&stored[last.min(*code as usize)]);
+            Number::from_word(i64::from_le_bytes(word) >> (64 - 8 * BYTES))
+        };
+        Ok(self.array::<T>(codes.iter().map(number).collect(), nulls))
     }
 
     fn array<T: ArrowPrimitiveType>(
