@@ -119,9 +119,9 @@ fn keys_of_a_small_table_filter_a_larger_broadcast_and_an_optional_side() {
     }
 
     // A row whose partner was dropped would divide by 0.
-    let quotients = format!(
-        "select x.id, 9 // coalesce(y.id + 1, 0) q from big x left join {large} y on x.id = y.id"
-    );
+    let divisor = "coalesce(y.id + 1, (x.id % 4 <> 3)::int)";
+    let quotients =
+        format!("select x.id, 9 // {divisor} q from big x left join {large} y on x.id = y.id");
     let query = format!("select max(q) from ({quotients}) x join (from mid where m < 4) on id = k");
     both.agrees(SPLIT_BYTES, &query);
 }

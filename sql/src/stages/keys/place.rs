@@ -226,7 +226,8 @@ fn filter_scans(
     }
 }
 
-/// Returns true if a scan can take a further filter. One that surely drops rows may replace another.
+/// Returns true if a scan can take a further filter.
+/// One that surely drops rows may replace another.
 fn try_make_room(filters: &mut Vec<KeyFilter>, source: &KeySource) -> bool {
     let weakest = filters.iter().position(|filter| !filter.source.is_reduced);
     if let Some(at) = weakest.filter(|_| filters.len() >= FILTERS_MAX && source.is_reduced) {
