@@ -14,6 +14,12 @@ use crate::scale::Scaled;
 use crate::width::{self, SLOTS, Side};
 use crate::workloads::{Check, MODULE};
 
+const GOALS: width::Goals = width::Goals {
+    mean_cost: 2.0,
+    worst_cost: 4.0,
+    mean_speed_up: 16.0,
+    worst_speed_up: 8.0,
+};
 const FLOW: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers/vivat_group.py");
 const FLOW_JOB: &str = "python-group";
 const JOBS: [&str; 4] = ["word-count", "sort", "join", FLOW_JOB];
@@ -56,7 +62,7 @@ pub fn run(options: &Options) {
             assert!(narrow == wide, "the two plans of {job} wrote other records");
         }
     }
-    width::report(&sides, [2.0, 4.0]);
+    width::report(&sides, &GOALS);
 }
 
 /// Reads an output in a form that does not depend on the number of reducers, and deletes it.

@@ -79,21 +79,34 @@ impl Side {
     }
 }
 
-/// Prints the costs and the speed-ups beside their goals. The caller sets the goals for costs.
-pub fn report([narrow, wide]: &[Side; 2], [mean_cost_max, cost_max]: [f64; 2]) {
+/// What the wide plans of a benchmark should reach, in the geometric mean and for the worst job.
+pub struct Goals {
+    pub mean_cost: f64,
+    pub worst_cost: f64,
+    pub mean_speed_up: f64,
+    pub worst_speed_up: f64,
+}
+
+/// Prints the costs and the speed-ups beside their goals.
+pub fn report([narrow, wide]: &[Side; 2], goals: &Goals) {
     let narrow = narrow.cpu();
     println!("processor seconds of the narrow plans: {}", listed(&narrow));
 
     let (cost, costs) = print_ratios("cost", &wide.cpu(), &narrow);
-    ratio_goal("the mean cost", cost, mean_cost_max);
+    ratio_goal("the mean cost", cost, goals.mean_cost);
     ratio_goal(
         "each cost",
         costs.into_values().fold(0.0, f64::max),
-        cost_max,
+        goals.worst_cost,
     );
 
     let (speed_up, speed_ups) = print_ratios("speed-up", &narrow, &medians(&wide.path));
     let lowest = speed_ups.into_values().fold(f64::MAX, f64::min);
-    ratio_goal("16, divided by the mean speed-up", 16.0 / speed_up, 1.0);
-    ratio_goal("8, divided by each speed-up", 8.0 / lowest, 1.0);
+    for (which, goal, reached) in [
+        ("the mean", goals.mean_speed_up, speed_up),
+        ("each", goals.worst_speed_up, lowest),
+    ] {
+        let what = format!("{goal}, divided by {which} speed-up");
+        ratio_goal(&what, goal / reached, 1.0);
+    }
 }

@@ -1,5 +1,5 @@
 //! The figures of the rows, their ratios, and the goals. The name of the queries' folder says which
-//! suite they are: `tpch`, `tpcds` and `everyday` have goals of their own.
+//! suite they are: `tpch`, `tpcds`, `click` and `everyday` have goals of their own.
 
 use super::REFERENCE;
 use crate::figures::{Seconds, listed, medians, print_ratios, ratio_goal};
@@ -95,8 +95,7 @@ fn print_goals(suite: &str, row: &str, other_row: &str, wall: &Ratios, processor
     let processor_goal = |goal| ratio_goal("the mean processor time", processor.mean, goal);
     match (suite, row, other_row) {
         (_, "alone", REFERENCE) => processor_goal(1.0),
-        ("tpch", "alone", "duckdb") => processor_goal(1.5),
-        ("tpcds", "alone", "duckdb") => processor_goal(1.7),
+        ("tpch" | "tpcds" | "click", "alone", "duckdb") => processor_goal(1.15),
         ("everyday", "alone", "duckdb") => {
             ratio_goal("the mean wall time", wall.mean, 1.5);
             ratio_goal("each wall time", wall.worst, 3.0);

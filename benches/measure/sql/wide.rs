@@ -9,6 +9,12 @@ use super::Bench;
 use crate::figures::{medians, print_ratios, ratio_goal};
 use crate::width::{self, Side};
 
+const GOALS: width::Goals = width::Goals {
+    mean_cost: 1.3,
+    worst_cost: 3.0,
+    mean_speed_up: 40.0,
+    worst_speed_up: 15.0,
+};
 const SPARK: &str = "pyspark-wide";
 /// The outline of a stage that writes sets of keys.
 const COLLECTS_KEYS: &str = "collect the keys of a join";
@@ -25,7 +31,7 @@ pub(super) fn run(bench: &Bench, runs: usize, has_spark: bool) {
     }
     assert!(bench.is_right("wide", "narrow"));
 
-    width::report(&sides, [1.7, 3.0]);
+    width::report(&sides, &GOALS);
     if has_spark {
         let what = "processor time beside Spark's";
         let (ratio, _) = print_ratios(what, &sides[1].cpu(), &medians(&spark));

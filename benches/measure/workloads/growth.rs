@@ -5,8 +5,8 @@
 //! program and size, and a plot shows the whole table. So programs and sizes can be measured one at
 //! a time.
 //!
-//! A sort reads and writes all its bytes, and a large input may not stay in the cache. So its
-//! growth is printed beside that of a plain copy with fsync.
+//! A large input may not stay in the cache. So each growth is printed beside that of a plain copy
+//! with fsync.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -27,14 +27,12 @@ use crate::scale::is_tiny;
 const PROGRAMS: [&str; 3] = ["word-count", "group-by", "sort"];
 /// Sizes of the input in bytes, if the command line names none.
 const SIZES: [u64; 2] = [512 << 20, 5 << 30];
-/// The larger sort may take this many times as long as the smaller, or grow as much as a copy.
-const SORT_GROWTH_MAX: f64 = 13.0;
+/// The larger job may take this many times as long as the smaller, or grow as much as a copy.
+const GROWTH_MAX: f64 = 12.0;
 const COPY_BUFFER_BYTES: usize = 1 << 20;
 /// The share of the input's size that a sort needs on disk: for the input, the output, and the
-/// segments, which are compressed to a fifth and of which half are fetched.
-const SORT_DISK_PERCENT: u64 = 235;
-/// The same for programs whose segments and output are small.
-const DISK_PERCENT: u64 = 120;
+/// segments, which are compressed to a fifth and of which half are fetched. The others need less.
+const DISK_PERCENT: u64 = 235;
 const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/growth.tsv");
 const PLOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/growth.svg");
 const HEADER: &str = "program\tMiB\tseconds\tpeak MiB of the workers";
@@ -45,8 +43,8 @@ type Table = BTreeMap<(String, u64), (f64, u64)>;
 /// The figures of one program at one size. Times are medians.
 struct Point {
     took: Duration,
-    /// The time of a plain copy of the input. It is measured only beside a sort.
-    copy_took: Option<Duration>,
+    /// The time of a plain copy of the input.
+    copy_took: Duration,
     /// The peak memory of both workers.
     peak_kib: u64,
 }
@@ -88,23 +86,16 @@ pub fn run(options: &Options) {
 fn print_growth(small: &Point, large: &Point) {
     let growth = large.took.div_duration_f64(small.took);
     println!("  ten times the input takes {growth:.1} times as long");
-    let (Some(short), Some(long)) = (small.copy_took, large.copy_took) else {
-        return;
-    };
+    let (short, long) = (small.copy_took, large.copy_took);
     let copy_growth = long.div_duration_f64(short);
     println!("  a plain copy with fsync: {short:.2?} and {long:.2?}, {copy_growth:.1} times");
-    let goal = SORT_GROWTH_MAX.max((copy_growth * 10.0).floor() / 10.0);
-    ratio_goal("the sort's growth", growth, goal);
+    let goal = GROWTH_MAX.max((copy_growth * 10.0).floor() / 10.0);
+    ratio_goal("the growth", growth, goal);
 }
 
 fn measure(row: &Row, bytes: u64, runs: usize) -> Point {
     let mut cluster = cluster(&[]);
-    let is_sort = row.program == "sort";
-    let percent = match is_sort {
-        true => SORT_DISK_PERCENT,
-        false => DISK_PERCENT,
-    };
-    assert_room(&cluster, bytes / 100 * percent);
+    assert_room(&cluster, bytes / 100 * DISK_PERCENT);
     let inputs = Inputs::make(&cluster, row, bytes);
     // Otherwise the kernel would write the input to the disk during the first run.
     for input in &inputs.formed {
@@ -116,15 +107,13 @@ fn measure(row: &Row, bytes: u64, runs: usize) -> Point {
     let (mut times, mut copy_times) = (Vec::new(), Vec::new());
     for _ in 0..runs {
         times.push(run_once(row, &cluster, &inputs));
-        if is_sort {
-            let output = cluster.path("copy");
-            copy_times.push(copy(&inputs.formed, &output).expect("the input can be copied"));
-            remove(&output);
-        }
+        let output = cluster.path("copy");
+        copy_times.push(copy(&inputs.formed, &output).expect("the input can be copied"));
+        remove(&output);
     }
     Point {
         took: Times::new(times).at(50),
-        copy_took: is_sort.then(|| Times::new(copy_times).at(50)),
+        copy_took: Times::new(copy_times).at(50),
         peak_kib: worker_peaks(&mut cluster).iter().sum(),
     }
 }

@@ -234,7 +234,8 @@ pub fn logs(state: &State, job: JobId, from: usize, limit: usize) -> Option<(Vec
 }
 
 fn stage_work(state: &State, job: &Job, active: &Active, round: RoundId) -> Option<Work> {
-    let (open, (stage, spec)) = (active.open_round(round)?, active.stages.in_round(round)?);
+    let open = active.open_round(round)?;
+    let (stage, spec) = active.stages.in_round(round)?;
     Some(Work::Stage(StageWork {
         stage,
         tasks: open.round.reducers,
@@ -434,7 +435,8 @@ pub fn works_with(state: &State, name: &Name, dataset: &Dataset) -> bool {
 pub fn writes_to(state: &State, name: &Name, dataset: DatasetId) -> bool {
     let is_written_by = |job: JobId| {
         let active = state.job(job).and_then(Job::active);
-        let is_output = active.is_some_and(|active| active.outputs().any(|it| it == dataset));
+        let is_output =
+            active.is_some_and(|active| active.outputs().any(|output| output == dataset));
         is_output || log_dataset(job) == dataset
     };
     let mut workers = state.workers();

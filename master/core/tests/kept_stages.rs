@@ -102,7 +102,7 @@ impl Query {
         let open = self
             .active()
             .rounds()
-            .find(|it| it.id.round == round)
+            .find(|open| open.id.round == round)
             .unwrap();
         let (id, index) = (open.id, open.reduces.next_idle(0).unwrap());
         self.run(&format!("assign worker-1 {id}.reduce-{index}"));
@@ -335,7 +335,7 @@ fn stage_begins_when_its_inputs_are_written_but_the_last_waits_for_all() {
     assert_eq!(query.finish(), [0, 3]);
     let rounds = query.view().rounds;
     assert_eq!(
-        Vec::from_iter(rounds.iter().map(|it| it.round)),
+        Vec::from_iter(rounds.iter().map(|id| id.round)),
         [0, 1, 2, 3]
     );
 }

@@ -199,3 +199,32 @@ fn damaged_page_is_no_panic_and_its_error_names_the_file() {
     }
     assert!(errors > 0);
 }
+
+#[test]
+fn damaged_header_of_a_skipped_page_is_an_error_that_names_the_file() {
+    /// A header begins with the page's type. This is how the format's second version stores it.
+    const TYPE_OF_VERSION_2: [u8; 2] = [0x15, 6];
+    let ids = Arc::new(Int64Array::from_iter_values(0..1_000)) as ArrayRef;
+    let batch = RecordBatch::try_from_iter([("id", ids.clone()), ("n", ids)]).unwrap();
+    let properties = WriterProperties::builder()
+        .set_dictionary_enabled(false)
+        .set_write_batch_size(100)
+        .set_data_page_row_count_limit(100);
+    let mut bytes = Vec::new();
+    let mut writer =
+        ArrowWriter::try_new(&mut bytes, batch.schema(), Some(properties.build())).unwrap();
+    writer.write(&batch).unwrap();
+    let footer = writer.close().unwrap();
+    let first_page = usize::try_from(footer.row_group(0).column(1).data_page_offset()).unwrap();
+    bytes[first_page..][..2].copy_from_slice(&TYPE_OF_VERSION_2);
+
+    let files = Files::new(&[]);
+    files.put("t.parquet", bytes);
+    let query = "select max(n) from 't.parquet' where id % 1000 = 999";
+    let error = files.run_in(SPLIT_BYTES, query, "jsonl").unwrap_err();
+    let error = error.to_string();
+    assert!(
+        error.contains("t.parquet") && error.contains("does not fit its type"),
+        "{error}"
+    );
+}

@@ -298,7 +298,8 @@ fn finish_reduce(
 /// Ends the round if this was its last partition. This happens in the same entry, because a later
 /// one might never come.
 fn end_whole_work(context: &mut Context<'_>, attempt: AttemptId) {
-    let (round, id) = (attempt.task.round, attempt.job());
+    let round = attempt.task.round;
+    let id = attempt.job();
     let Some(active) = context.state.job(id).and_then(Job::active) else {
         return;
     };

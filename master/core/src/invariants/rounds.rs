@@ -36,7 +36,7 @@ fn check_history(job: &Job) -> Vec<Violation> {
             let finished = stage.and_then(|(number, _)| job.finished_stage(number));
             step == round.step
                 && later > round.round
-                && finished.is_some_and(|it| it.round == later)
+                && finished.is_some_and(|stage| stage.round == later)
         };
         let last = rounds.iter().copied().rfind(|row| !has_finished_early(row));
         let new = match active.phase {

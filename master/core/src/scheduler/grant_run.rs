@@ -375,7 +375,8 @@ impl<'a> GrantRun<'a> {
             kind: TaskKind::Map,
             index: 0,
         };
-        let (maps, reduces) = (active.round().maps.counts(), active.reduce_counts());
+        let maps = active.round().maps.counts();
+        let reduces = active.reduce_counts();
         // Spread the idle tasks over two pulls per worker. Stop counting workers once each pull
         // would get only one task, because more workers would not change the share.
         let enough = maps.idle.max(reduces.idle);

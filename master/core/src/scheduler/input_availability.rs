@@ -45,10 +45,16 @@ pub(crate) fn retry_availability(state: &State, job: &Job, age_ms: u64) -> Input
     let Some(active) = job.active() else {
         return InputAvailability::Elsewhere;
     };
-    let is_retry = |table: &TaskTable| table.next_idle(0).is_some_and(|it| table.was_granted(it));
+    let is_retry = |table: &TaskTable| {
+        table
+            .next_idle(0)
+            .is_some_and(|index| table.was_granted(index))
+    };
     let has_retry = match active.phase {
         Phase::Plan => is_retry(&active.round().planning),
-        Phase::Work if active.stage().is_some() => active.rounds().any(|it| is_retry(&it.reduces)),
+        Phase::Work if active.stage().is_some() => {
+            active.rounds().any(|round| is_retry(&round.reduces))
+        }
         Phase::Work | Phase::Close | Phase::Commit => return InputAvailability::Elsewhere,
     };
     if !has_retry {

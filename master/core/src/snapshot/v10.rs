@@ -274,7 +274,7 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
     added.extend(
         job.active()
             .into_iter()
-            .flat_map(|it| of_stages(id, &it.stages)),
+            .flat_map(|active| of_stages(id, &active.stages)),
     );
     if job.kept_stages != KeptStages::default() {
         added.push(Added::KeptStages(id, Cow::Borrowed(&job.kept_stages)));

@@ -39,7 +39,10 @@ impl Job {
             return 0;
         };
         let maps = active.round().maps.running_tasks();
-        let reduces: u32 = active.rounds().map(|it| it.reduces.running_tasks()).sum();
+        let reduces: u32 = active
+            .rounds()
+            .map(|round| round.reduces.running_tasks())
+            .sum();
         if maps == 0 && reduces == 0 {
             return 0;
         }

@@ -86,7 +86,10 @@ impl Stages {
 
     /// Removes the early stage of this round.
     pub(crate) fn take_early(&mut self, round: RoundId) -> Option<EarlyStage> {
-        let at = self.early.iter().position(|it| it.round.id == round)?;
+        let at = self
+            .early
+            .iter()
+            .position(|stage| stage.round.id == round)?;
         Some(self.early.remove(at))
     }
 
@@ -208,7 +211,7 @@ impl State {
     pub(crate) fn tasks_of(&self, stages: &Stages, stage: &StageSpec) -> u32 {
         let inputs = stage.inputs.iter().filter(|input| !input.is_whole);
         let datasets = inputs.filter_map(|input| stages.written.get(&input.stage));
-        let sealed = datasets.filter_map(|it| self.directory.get(*it)?.sealed.as_ref());
+        let sealed = datasets.filter_map(|id| self.directory.get(*id)?.sealed.as_ref());
         stage.tasks(sealed.fold(0, |sum, sealed| sum.saturating_add(sealed.bytes)))
     }
 

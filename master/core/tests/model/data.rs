@@ -354,7 +354,8 @@ impl World {
     /// Returns the outcome of a reduce attempt, with blocks if it writes into a dataset.
     pub fn reduced(&self, attempt: AttemptId, worker: WorkerEpoch, size: u16) -> Outcome {
         let active = self.state().job(attempt.job()).and_then(Job::active);
-        let Some(output) = active.and_then(|it| it.open_round(attempt.task.round)?.output) else {
+        let Some(output) = active.and_then(|active| active.open_round(attempt.task.round)?.output)
+        else {
             return build::reduced(u64::from(size), Vec::new());
         };
         let others = [worker.worker.0, u32::from(size) + 1];
@@ -414,7 +415,11 @@ impl World {
             if active.open_rounds().count() > 1 {
                 reached.push("stage begun early");
             }
-            if job.history.rounds().any(|it| it > (now.step, now.round)) {
+            if job
+                .history
+                .rounds()
+                .any(|ended| ended > (now.step, now.round))
+            {
                 reached.push("stage finished early");
             }
             if !active.stages.reasons.is_empty() {

@@ -285,7 +285,10 @@ impl AsyncFileReader for Reader {
             self.later.take_if(|later| later.announce(&file, &ranges));
             let read = match self.fetch_unless_local(ranges.clone()) {
                 Some(fetch) => fetch.await,
-                None => ranges.into_iter().map(|it| self.read_local(it)).collect(),
+                None => ranges
+                    .into_iter()
+                    .map(|range| self.read_local(range))
+                    .collect(),
             };
             self.note_decoding();
             read

@@ -21,7 +21,8 @@ use crate::state::{DatasetOutput, Job, Life, Round, State};
 pub(in crate::apply) fn begin_early_stages(context: &mut Context<'_>, id: JobId) {
     let state = &mut *context.state;
     while let Some((round, tasks)) = state.job(id).and_then(|job| next_early_stage(state, job)) {
-        let (dataset, age_ms) = (state.directory.mint_output(id), state.age_ms);
+        let dataset = state.directory.mint_output(id);
+        let age_ms = state.age_ms;
         let Some(active) = state.active_mut(id) else {
             return;
         };
@@ -44,7 +45,8 @@ pub(in crate::apply) fn begin_early_stages(context: &mut Context<'_>, id: JobId)
 /// Returns the round and the number of tasks of the first stage that should begin now.
 fn next_early_stage(state: &State, job: &Job) -> Option<(RoundId, u32)> {
     let active = job.active()?;
-    let ((current, _), stages) = (active.stage()?, &active.stages);
+    let (current, _) = active.stage()?;
+    let stages = &active.stages;
     // Only stages with keys are remembered when they have finished.
     let slots = stages.identity.as_ref()?.basis.slots;
     let counts = active.reduce_counts();

@@ -8,8 +8,9 @@ use vivat_shared::run_time::RunReport;
 use super::credit::give_credit;
 use crate::level::Level;
 use crate::limits::{MISHAPS_MAX, MISHAPS_OF_TASK_MAX, TIMELINE_ROWS_MAX};
+use crate::state::open_rounds::OpenRoundMut;
 use crate::state::timeline::{Span, SpanEnd, accepted_spans, ended_spans, planned_input};
-use crate::state::{Job, Round, State};
+use crate::state::{Job, State};
 
 /// Maximum number of rows of one round.
 const ROWS_MAX: usize = TIMELINE_ROWS_MAX as usize;
@@ -32,22 +33,25 @@ pub(in crate::apply) fn note_run(state: &mut State, attempt: AttemptId, run: &Ru
         .keep_input(attempt.task, planned.as_ref().unwrap_or(&run.input));
 }
 
-fn mishaps_max(round: &Round, level: Level) -> usize {
-    if level < Level::V0_3 {
-        return MISHAPS_MAX;
+/// Keeps the row of an attempt that left no result, unless its round has too many of them.
+fn keep_mishap(open: &mut OpenRoundMut<'_>, span: Span, level: Level) {
+    let tasks = open.round.maps.len() as usize + open.round.reduces.len() as usize;
+    let mishaps_max = if level < Level::V0_3 {
+        MISHAPS_MAX
+    } else {
+        ROWS_MAX.min(MISHAPS_MAX + MISHAPS_OF_TASK_MAX * tasks)
+    };
+    if open.mishaps.len() < mishaps_max {
+        open.mishaps.push(span);
     }
-    let tasks = round.maps.len() as usize + round.reduces.len() as usize;
-    ROWS_MAX.min(MISHAPS_MAX + MISHAPS_OF_TASK_MAX * tasks)
 }
 
 /// Records an attempt that is about to be accepted. If its task was accepted before, that attempt
 /// must leave the task's columns.
 pub(in crate::apply) fn note_accepted(state: &mut State, attempt: AttemptId) {
-    let (time, level, task) = (
-        state.timeline.reported_time(attempt),
-        state.level,
-        attempt.task,
-    );
+    let time = state.timeline.reported_time(attempt);
+    let level = state.level;
+    let task = attempt.task;
     let Some(active) = state.active_mut(attempt.job()) else {
         return;
     };
@@ -55,11 +59,11 @@ pub(in crate::apply) fn note_accepted(state: &mut State, attempt: AttemptId) {
         accepted_spans(active, open, task.kind, task.index..task.index + 1).next()
     });
     let tasks = active.table(task).map_or(0, |table| table.len());
-    let Some(open) = active.open_round_mut(task.round) else {
+    let Some(mut open) = active.open_round_mut(task.round) else {
         return;
     };
-    if level >= Level::V0_3 && open.mishaps.len() < mishaps_max(open.round, level) {
-        open.mishaps.extend(earlier);
+    if let Some(earlier) = earlier.filter(|_| level >= Level::V0_3) {
+        keep_mishap(&mut open, earlier, level);
     }
     if task.kind == TaskKind::Map {
         open.round.ran_on.remove(&task.index);
@@ -100,10 +104,9 @@ pub(in crate::apply) fn note_mishap(
         .table(task)
         .and_then(|table| table.granted_at_ms(task.index, number));
     if let Some(began_ms) = began_ms
-        && let Some(open) = active.open_round_mut(task.round)
-        && open.mishaps.len() < mishaps_max(open.round, level)
+        && let Some(mut open) = active.open_round_mut(task.round)
     {
-        open.mishaps.push(Span {
+        let span = Span {
             kind: task.kind,
             index: task.index,
             number,
@@ -112,7 +115,8 @@ pub(in crate::apply) fn note_mishap(
             ended_ms,
             end,
             time,
-        });
+        };
+        keep_mishap(&mut open, span, level);
     }
 }
 
@@ -128,7 +132,8 @@ pub(in crate::apply) fn keep_rows(state: &mut State, job: JobId) {
 
 /// Does the same for one of them.
 pub(super) fn keep_rows_of(state: &mut State, round: RoundId) {
-    let (is_whole, job) = (state.level >= Level::V0_3, round.job);
+    let is_whole = state.level >= Level::V0_3;
+    let job = round.job;
     let Some(active) = state.active_mut(job) else {
         return;
     };

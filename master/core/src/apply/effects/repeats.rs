@@ -42,7 +42,7 @@ pub(super) fn note_counters(state: &mut State, task: TaskId, counters: &Counters
     let kept = Vec::from_iter(counters.iter().filter(is_kept));
     let Some(open) = job
         .active_mut()
-        .and_then(|it| it.open_round_mut(task.round))
+        .and_then(|active| active.open_round_mut(task.round))
     else {
         return;
     };

@@ -178,7 +178,8 @@ pub(in crate::apply) fn let_go(context: &mut Context<'_>, id: JobId, dataset: Da
 
 /// Adds the line of an open round to its job's history.
 pub(super) fn end_round(context: &mut Context<'_>, round: RoundId, metrics: &Metrics) {
-    let (state, id) = (&mut *context.state, round.job);
+    let state = &mut *context.state;
+    let id = round.job;
     let elapsed_ms = state
         .job(id)
         .and_then(|job| state.timeline.round_elapsed_ms(job, round, state.age_ms));

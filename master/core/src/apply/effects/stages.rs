@@ -171,7 +171,9 @@ fn end_survey(context: &mut Context<'_>, id: JobId, output: DatasetId) {
 fn next_round(state: &mut State, id: JobId) {
     let age_ms = state.age_ms;
     if let Some(job) = state.job_mut(id)
-        && let Some(details) = job.active_mut().and_then(|it| it.next_round(age_ms))
+        && let Some(details) = job
+            .active_mut()
+            .and_then(|active| active.next_round(age_ms))
     {
         job.reported.continue_stage(details);
     }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef};
@@ -163,14 +164,21 @@ impl Column {
         Ok(page)
     }
 
+    /// Returns `None` for a dictionary, and at the end of the column.
+    fn rows_of_next_page(&mut self) -> Result<Option<usize>> {
+        // The library panics if a header lacks the part that its type calls for.
+        let next = catch_unwind(AssertUnwindSafe(|| self.pages.peek_next_page()))
+            .map_err(|_panic| damaged("the header of a page does not fit its type"))??;
+        Ok(next.and_then(|page| page.num_levels))
+    }
+
     fn later_page(&mut self, row: usize) -> Result<DataPage> {
         let too_few = || damaged("a column has fewer rows than its row group");
         loop {
             let first = self.unread.end;
-            // A look at a damaged header may panic, where reading the page gives an error.
             if row > first
-                && let Some(next) = self.pages.peek_next_page()?
-                && let Some(rows) = next.num_levels.filter(|rows| *rows <= row - first)
+                && let Some(rows) = self.rows_of_next_page()?
+                && rows <= row - first
             {
                 self.pages.skip_next_page()?;
                 self.unread = first + rows..first + rows;

@@ -73,7 +73,7 @@ impl Projection {
         let values = self
             .expressions
             .iter()
-            .map(|it| it.evaluate(&batch)?.into_array(rows));
+            .map(|expression| expression.evaluate(&batch)?.into_array(rows));
         values.collect()
     }
 }

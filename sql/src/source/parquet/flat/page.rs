@@ -52,7 +52,7 @@ pub(super) struct DataPage {
 fn with_length(bytes: &mut Bytes) -> Result<Bytes> {
     let length = bytes
         .first_chunk()
-        .map(|it| u32::from_le_bytes(*it) as usize);
+        .map(|stored| u32::from_le_bytes(*stored) as usize);
     split(bytes, size_of::<u32>())?;
     split(bytes, length.unwrap_or(0))
 }

@@ -128,9 +128,9 @@ fn has_known_encodings(chunk: &ColumnChunkMetaData) -> bool {
     let start = chunk
         .dictionary_page_offset()
         .unwrap_or(chunk.data_page_offset());
-    let is_known = |it| {
+    let is_known = |encoding| {
         matches!(
-            it,
+            encoding,
             PLAIN | PLAIN_DICTIONARY | RLE_DICTIONARY | RLE | BIT_PACKED
         )
     };
