@@ -5,10 +5,11 @@ use std::path::Path;
 use crate::tree::{SourceFile, Tree};
 
 /// The words that each part may have. A folder counts without its subfolders.
-const WORDS_MAX: [(&str, usize); 4] = [
+const WORDS_MAX: [(&str, usize); 5] = [
     ("docs/guide", 11_000),
     ("docs", 58_000),
     ("ARCHITECTURE.md", 4_500),
+    ("BENCHMARKS.md", 2_800),
     ("README.md", 1_100),
 ];
 /// The list of all pages.
