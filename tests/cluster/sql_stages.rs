@@ -149,6 +149,11 @@ fn stages_that_do_not_need_each_other_run_side_by_side_through_a_new_leader() {
     let kill = cluster.kill_leader();
     cluster.await_other_leader(kill);
     assert_eq!(running(&cluster), 2);
+    let listed = printed(&cluster, &["job", "list"]);
+    assert!(listed.contains("read, beside 1 other stage"), "{listed}");
+    let shown = cluster.run(&["job", "show", &id, "-o", "json"]);
+    let shown: Value = serde_json::from_slice(&shown).expect("it is JSON");
+    assert_eq!(shown["reduce"]["total"], 2, "{shown}");
 
     orders.iter().for_each(Orders::withdraw);
     let view = cluster.await_success(&id);

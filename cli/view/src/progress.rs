@@ -7,14 +7,14 @@ use serde::Serialize;
 use vivat_client::JobChange;
 use vivat_shared::attempt::counters::{MAP_INPUT_BYTES, settled};
 use vivat_shared::commands::EACH_PROGRAM;
-use vivat_shared::details::Inputs;
+use vivat_shared::details::{EarlyStageTasks, Inputs};
 use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView, RoundView, TaskCounts};
 
 use crate::failed_inputs::{self, InputCounts};
 use crate::format::now_ms;
-use crate::quantity::{ByteSize, TimeSpan};
-use crate::stages;
+use crate::quantity::{ByteSize, TimeSpan, counted};
+use crate::stages::{self, RunningStage};
 
 /// The length of a whole bar.
 pub const WHOLE: u64 = 1_000;
@@ -31,26 +31,7 @@ impl Position {
     /// Returns `None` for maps and reduces, and for a query of which no stage runs.
     pub fn new(job: &JobView) -> Option<Self> {
         if let Some(stage) = stages::running(job) {
-            let tasks = share(job.reduce.completed.into(), job.reduce.total.into());
-            let rows = if stage.rows_read == 1 { "row" } else { "rows" };
-            if stage.is_survey {
-                return Some(Self {
-                    text: format!(
-                        "surveying the input, {} {rows} read",
-                        thousands(stage.rows_read)
-                    ),
-                    done: tasks,
-                });
-            }
-            return Some(Self {
-                text: format!(
-                    "stage {} of {}, {} {rows} read",
-                    stage.number,
-                    stage.stages,
-                    thousands(stage.rows_read)
-                ),
-                done: (stage.number.saturating_sub(1) * WHOLE + tasks) / stage.stages.max(1),
-            });
+            return Some(Self::in_query(job, &stage));
         }
         if job.step > 0 || job.details.sums::<Inputs>().total.is_none() {
             return None;
@@ -77,6 +58,30 @@ impl Position {
             text,
             done: share(counts.done(), counts.total),
         })
+    }
+
+    fn in_query(job: &JobView, stage: &RunningStage) -> Self {
+        let mut done = share(job.reduce.completed.into(), job.reduce.total.into());
+        let rows = counted(stage.rows_read, "row");
+        if stage.is_survey {
+            let text = format!("surveying the input, {rows} read");
+            return Self { text, done };
+        }
+
+        let mut text = format!("stage {} of {}, {rows} read", stage.number, stage.stages);
+        let mut beside = 0;
+        for early in job.details.all::<EarlyStageTasks>() {
+            done += share(early.completed.into(), early.total.into());
+            beside += 1;
+        }
+        if beside > 0 {
+            text += &format!(", beside {}", counted(beside, "other stage"));
+        }
+        done += (stage.number.saturating_sub(1) + stages::finished_early(job)) * WHOLE;
+        Self {
+            text,
+            done: done / stage.stages.max(1),
+        }
     }
 }
 
@@ -177,7 +182,7 @@ impl<'a> Progress<'a> {
             step: job.step,
             round: job.round,
             map: tasks(job.map, job.waiting_on_workers.maps),
-            reduce: tasks(job.reduce, job.waiting_on_workers.reduces),
+            reduce: tasks(stages::open_tasks(job), job.waiting_on_workers.reduces),
             counters: settled(&job.counters),
             input_counts: Some(InputCounts::new(job)).filter(|counts| counts.total > 0),
         }

@@ -39,12 +39,16 @@ pub(super) struct Meeting {
 impl Meeting {
     /// Returns what `own` becomes beside `other`.
     pub(super) fn convert(self, own: &DataType, other: &DataType) -> Result<Option<DataType>> {
-        use DataType::{Boolean, Date32, Decimal128, Float32, Float64, Int32, Timestamp, UInt64};
+        use DataType::{
+            Boolean, Date32, Decimal128, Float16, Float32, Float64, Int32, Timestamp, UInt64,
+        };
         use Place::{Arguments, Arithmetic, Branches, Comparison};
 
         Ok(Some(match (own, other, self.place) {
+            // DataFusion would round the other to 16 bits, so that 2048 equals 2049.
+            (Float16, _, _) => Float32,
             // As a double, the `float` 0.1 would be greater than 0.1.
-            (_, Float32, Comparison) if own.is_decimal() => Float32,
+            (_, Float16 | Float32, Comparison) if own.is_decimal() => Float32,
             // DataFusion would cut the float to 15 places, so that `1e-20 > 0.0` is false.
             _ if own.is_decimal() && other.is_floating() => Float64,
             // DataFusion does the same, but predicts a result without places for a division.
@@ -87,6 +91,7 @@ impl Meeting {
             (_, Place::Branches | Place::IfNull) if other.is_numeric() && is_code(text) => {
                 return None;
             }
+            (DataType::Float16, _) => number_type(text).and(Some(DataType::Float32))?,
             _ if other.is_floating() => number_type(text).and(Some(other.clone()))?,
             // It keeps its own places, so it is not rounded.
             _ if other.is_numeric() => match number_type(text)? {
