@@ -62,7 +62,8 @@ impl Position {
 
     fn in_query(job: &JobView, stage: &RunningStage) -> Self {
         let mut done = share(job.reduce.completed.into(), job.reduce.total.into());
-        let rows = counted(stage.rows_read, "row");
+        let unit = if stage.rows_read == 1 { "row" } else { "rows" };
+        let rows = format!("{} {unit}", thousands(stage.rows_read));
         if stage.is_survey {
             let text = format!("surveying the input, {rows} read");
             return Self { text, done };

@@ -10,17 +10,68 @@ pub(super) trait Number {
     fn from_word(word: i64) -> Self;
 }
 
-macro_rules! integers {
-    ($($integer:ty),*) => {$(
-        impl Number for $integer {
-            #[inline]
-            fn from_word(word: i64) -> Self {
-                word as Self
-            }
-        }
-    )*};
+impl Number for i8 {
+    #[inline]
+    fn from_word(word: i64) -> Self {
+        word as Self
+    }
 }
-integers!(i8, i16, i32, i64, i128, u8, u16, u32, u64);
+
+impl Number for i16 {
+    #[inline]
+    fn from_word(word: i64) -> Self {
+        word as Self
+    }
+}
+
+impl Number for i32 {
+    #[inline]
+    fn from_word(word: i64) -> Self {
+        word as Self
+    }
+}
+
+impl Number for i64 {
+    #[inline]
+    fn from_word(word: i64) -> Self {
+        word
+    }
+}
+
+impl Number for i128 {
+    #[inline]
+    fn from_word(word: i64) -> Self {
+        word.into()
+    }
+}
+
+impl Number for u8 {
+    #[inline]
+    fn from_word(word: i64) -> Self {
+        word as Self
+    }
+}
+
+impl Number for u16 {
+    #[inline]
+    fn from_word(word: i64) -> Self {
+        word as Self
+    }
+}
+
+impl Number for u32 {
+    #[inline]
+    fn from_word(word: i64) -> Self {
+        word as Self
+    }
+}
+
+impl Number for u64 {
+    #[inline]
+    fn from_word(word: i64) -> Self {
+        word.cast_unsigned()
+    }
+}
 
 impl Number for f32 {
     #[inline]
