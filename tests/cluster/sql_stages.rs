@@ -153,7 +153,8 @@ fn stages_that_do_not_need_each_other_run_side_by_side_through_a_new_leader() {
     assert!(listed.contains("read, beside 1 other stage"), "{listed}");
     let shown = cluster.run(&["job", "show", &id, "-o", "json"]);
     let shown: Value = serde_json::from_slice(&shown).expect("it is JSON");
-    assert_eq!(shown["reduce"]["total"], 2, "{shown}");
+    // The two scans have two tasks and one.
+    assert_eq!(shown["reduce"]["total"], 3, "{shown}");
 
     orders.iter().for_each(Orders::withdraw);
     let view = cluster.await_success(&id);
