@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use vivat_client::{JobChange, LeaderView};
 use vivat_exec::echo;
 use vivat_shared::attempt::counters::{self, MAP_INPUT_BYTES};
-use vivat_shared::details::running_reduces;
+use vivat_shared::details::{running_reduces, waiting_reduces};
 use vivat_shared::ids::JobId;
 use vivat_shared::shown::shown;
 use vivat_shared::view::JobView;
@@ -374,7 +374,7 @@ fn tasks(job: &JobView) -> String {
     let granted = match word {
         "map" => format::granted(job.map.running, job.waiting_on_workers.maps),
         "reduce" => format::granted_of(job),
-        "tasks" => match running_reduces(job).saturating_sub(job.waiting_on_workers.reduces) {
+        "tasks" => match running_reduces(job).saturating_sub(waiting_reduces(job)) {
             0 => String::new(),
             running => format!("{} running", counted(running.into(), "task")),
         },

@@ -153,8 +153,11 @@ fn stages_that_do_not_need_each_other_run_side_by_side_through_a_new_leader() {
     assert!(listed.contains("read, beside 1 other stage"), "{listed}");
     let shown = cluster.run(&["job", "show", &id, "-o", "json"]);
     let shown: Value = serde_json::from_slice(&shown).expect("it is JSON");
-    // The two scans have two tasks and one.
-    assert_eq!(shown["reduce"]["total"], 3, "{shown}");
+    assert_eq!(shown["reduce"]["total"], shown["stages"][0]["tasks"]);
+    // Two slots hold the tasks of the first scan, so that of the second waits on its worker.
+    await_true("a waiting task", || {
+        printed(&cluster, &["job", "show", &id]).contains("2 running, 1 waiting on workers")
+    });
 
     orders.iter().for_each(Orders::withdraw);
     let view = cluster.await_success(&id);

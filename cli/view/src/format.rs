@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use vivat_client::{LeaderClient, NodeView};
 use vivat_shared::attempt::counters::{MAP_CPU_US, REDUCE_CPU_US};
 use vivat_shared::commands::{PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL};
-use vivat_shared::details::{OverruledWorker, running_reduces};
+use vivat_shared::details::{OverruledWorker, running_reduces, waiting_reduces};
 use vivat_shared::files::OPEN_FILES_LABEL;
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::settings;
@@ -100,10 +100,9 @@ pub fn granted_of(job: &JobView) -> String {
     if job.state.is_final() {
         return String::new();
     }
-    let waiting = &job.waiting_on_workers;
     granted(
         job.map.running + running_reduces(job),
-        waiting.maps + waiting.reduces,
+        job.waiting_on_workers.maps + waiting_reduces(job),
     )
 }
 

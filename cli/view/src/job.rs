@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use serde::Serialize;
 use vivat_client::json::{self, timestamp};
 use vivat_shared::cause::{FailureCause, InputRange};
-use vivat_shared::details::{Generators, Restored, Schemas, Vacuumed};
+use vivat_shared::details::{Generators, Restored, Schemas, Vacuumed, waiting_reduces};
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::AttemptId;
@@ -303,7 +303,7 @@ impl<'a> Job<'a> {
         if stages::is_staged(job) {
             let tasks = Tasks {
                 counts: stages::tasks(job),
-                ..self.progress.reduce
+                waiting_on_workers: waiting_reduces(job),
             };
             let (done, all) = (tasks.counts.completed, tasks.counts.total);
             let text = if job.state.is_final() {

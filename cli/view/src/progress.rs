@@ -61,24 +61,21 @@ impl Position {
     }
 
     fn in_query(job: &JobView, stage: &RunningStage) -> Self {
-        let mut done = share(job.reduce.completed.into(), job.reduce.total.into());
+        let tasks = share(job.reduce.completed.into(), job.reduce.total.into());
         let unit = if stage.rows_read == 1 { "row" } else { "rows" };
         let rows = format!("{} {unit}", thousands(stage.rows_read));
         if stage.is_survey {
             let text = format!("surveying the input, {rows} read");
-            return Self { text, done };
+            return Self { text, done: tasks };
         }
 
         let mut text = format!("stage {} of {}, {rows} read", stage.number, stage.stages);
-        let mut beside = 0;
-        for early in job.details.all::<EarlyStageTasks>() {
-            done += share(early.completed.into(), early.total.into());
-            beside += 1;
-        }
+        let beside = job.details.all::<EarlyStageTasks>().count() as u64;
         if beside > 0 {
             text += &format!(", beside {}", counted(beside, "other stage"));
         }
-        done += (stage.number.saturating_sub(1) + stages::finished_early(job)) * WHOLE;
+        // A later stage counts only in its turn: a list of jobs does not tell which have finished.
+        let done = stage.number.saturating_sub(1) * WHOLE + tasks;
         Self {
             text,
             done: done / stage.stages.max(1),
@@ -183,7 +180,7 @@ impl<'a> Progress<'a> {
             step: job.step,
             round: job.round,
             map: tasks(job.map, job.waiting_on_workers.maps),
-            reduce: tasks(stages::open_tasks(job), job.waiting_on_workers.reduces),
+            reduce: tasks(job.reduce, job.waiting_on_workers.reduces),
             counters: settled(&job.counters),
             input_counts: Some(InputCounts::new(job)).filter(|counts| counts.total > 0),
         }

@@ -323,17 +323,11 @@ pub fn tasks(job: &JobView) -> TaskCounts {
         .map(|stage| stage.tasks)
         .sum();
     let finished = u32::try_from(finished).unwrap_or(0);
-    let open = open_tasks(job);
-    TaskCounts {
-        total: open.total + finished,
-        completed: open.completed + finished,
-        ..open
-    }
-}
-
-/// Returns the reduces of the current round, and the tasks of the stages that run beside it.
-pub(crate) fn open_tasks(job: &JobView) -> TaskCounts {
-    let mut sum = job.reduce;
+    let mut sum = TaskCounts {
+        total: job.reduce.total + finished,
+        completed: job.reduce.completed + finished,
+        ..job.reduce
+    };
     for early in job.details.all::<EarlyStageTasks>() {
         let running = if job.state.is_final() {
             0
@@ -346,12 +340,6 @@ pub(crate) fn open_tasks(job: &JobView) -> TaskCounts {
         sum.completed += early.completed;
     }
     sum
-}
-
-/// Returns the number of stages after the first unfinished one that are done.
-pub(crate) fn finished_early(job: &JobView) -> u64 {
-    let is_later = |round: &&RoundView| round.step == job.step && round.round > job.round;
-    job.rounds.iter().filter(is_later).count() as u64
 }
 
 /// The first stage of a query that has not finished.

@@ -335,7 +335,7 @@ fn stage_begins_when_its_inputs_are_written_but_the_last_waits_for_all() {
     assert_eq!(query.finish(), [0, 3]);
     let rounds = query.view().rounds;
     assert_eq!(
-        Vec::from_iter(rounds.iter().map(|id| id.round)),
+        Vec::from_iter(rounds.iter().map(|view| view.round)),
         [0, 1, 2, 3]
     );
 }

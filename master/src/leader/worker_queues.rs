@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use vivat_core::state::Job;
 use vivat_core::view;
 use vivat_shared::attempt::Assignment;
-use vivat_shared::details::running_reduces;
+use vivat_shared::details::{EarlyTasksWaiting, running_reduces};
 use vivat_shared::ids::{AttemptId, JobId, TaskId};
 use vivat_shared::view::{JobView, RunningCounts, WaitingOnWorkers};
 
@@ -77,9 +77,13 @@ impl Leader {
             if let Some(counts) = counts.get(&view.job_id) {
                 // The state may have changed since the view was made.
                 view.waiting_on_workers = WaitingOnWorkers {
-                    maps: counts.maps.min(view.map.running),
-                    reduces: counts.reduces.min(running_reduces(view)),
+                    maps: counts.of_current_round.maps.min(view.map.running),
+                    reduces: counts.of_current_round.reduces.min(view.reduce.running),
                 };
+                let granted_early = running_reduces(view) - view.reduce.running;
+                if let early @ 1.. = counts.of_early_stages.min(granted_early) {
+                    view.details.add(&EarlyTasksWaiting::new(early));
+                }
             }
         }
     }

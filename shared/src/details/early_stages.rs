@@ -54,3 +54,34 @@ impl Detail for EarlyStageTasks {
         self.stage.clone()
     }
 }
+
+/// The granted tasks of all early stages that wait on their workers. The leader adds this to a
+/// job's view, whose `waiting_on_workers` counts only the current round.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct EarlyTasksWaiting {
+    /// Their number.
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+}
+
+impl EarlyTasksWaiting {
+    /// Tells of so many tasks.
+    #[must_use]
+    pub fn new(count: u32) -> Self {
+        Self { count }
+    }
+}
+
+impl Detail for EarlyTasksWaiting {
+    const KIND: &'static str = "waiting-tasks-of-early-stages";
+    const RULE: Rule = Rule::ONE;
+}
+
+/// Returns how many of the [`running_reduces`] wait on their workers.
+#[must_use]
+pub fn waiting_reduces(job: &JobView) -> u32 {
+    let early = job.details.get::<EarlyTasksWaiting>();
+    let early = early.map_or(0, |waiting| waiting.count);
+    job.waiting_on_workers.reduces.saturating_add(early)
+}

@@ -20,7 +20,8 @@
 //!
 //! - `DiscardedPlan`: it adds it, and reads if a round was already planned again for a wrong guess
 //!   (`apply/effects/guesses.rs`).
-//! - `KilledAttempts`, `ScheduledRun`, `ScheduleAlert`, `EarlyStageTasks`: it adds them.
+//! - `KilledAttempts`, `ScheduledRun`, `ScheduleAlert`, `EarlyStageTasks`, `EarlyTasksWaiting`: it
+//!   adds them.
 //! - `KeyedRequest`: it adds it, and compares a repeated submission with it.
 //! - `Inputs`: it reads the number of failed inputs, for second opinions and the runs of schedules.
 //! - `WrongSetup`, and those of `details/faults.rs`: it decides on partial failures.

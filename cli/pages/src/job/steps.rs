@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use vivat_shared::activity::{Durations, JobSummary};
+use vivat_shared::details::waiting_reduces;
 use vivat_shared::job::{JobSpec, StepInput};
 use vivat_shared::shown::{shown_lines, thousands};
 use vivat_shared::view::{JobState, JobView, TaskCounts};
@@ -63,7 +64,6 @@ fn step(job: &JobView, spec: Option<&JobSpec>, number: u16, program: &str) -> Ma
         .and_then(|it| it.steps.get(usize::from(number)))
         .map(|it| it.input);
     let rounds = job.rounds.iter().filter(|it| it.step == number);
-    let waiting = &job.waiting_on_workers;
     html! {
         div.ends { strong { (number + 1) ". " (text(program)) } (badge) }
         @match input {
@@ -76,8 +76,8 @@ fn step(job: &JobView, spec: Option<&JobSpec>, number: u16, program: &str) -> Ma
                 p.ends.quiet { span { (position.text) } span { (format::granted_of(job)) } }
                 progress aria-label="Progress" max=(WHOLE) value=(position.done) {}
             } @else {
-                (bar("Maps", job.map, waiting.maps))
-                (bar(reduces(job, number), stages::tasks(job), waiting.reduces))
+                (bar("Maps", job.map, job.waiting_on_workers.maps))
+                (bar(reduces(job, number), stages::tasks(job), waiting_reduces(job)))
             }
         } @else if let took_ms @ 1.. = rounds.map(|it| it.elapsed_ms).sum::<u64>() {
             p.quiet { "took " (span(took_ms)) }

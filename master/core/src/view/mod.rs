@@ -36,7 +36,7 @@ pub use timeline::{
     PartitionSizes, TimelineFacts, clock_time_ms, elections, facts, inputs, leaders, timeline,
 };
 pub use waiting::{explain, reached_limit, wait_reason};
-pub use worker_queues::{QueueExplanation, explain_queues, waiting_on_workers};
+pub use worker_queues::{QueueExplanation, WaitingTasks, explain_queues, waiting_on_workers};
 
 /// Returns one job; `None` if it is unknown or forgotten.
 #[must_use]

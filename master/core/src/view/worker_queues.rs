@@ -11,10 +11,17 @@ use vivat_shared::ids::{AttemptId, JobId, TaskKind};
 use vivat_shared::resources::{CORES, Resources};
 use vivat_shared::view::WaitingOnWorkers;
 
-use crate::state::{State, Worker};
+use crate::state::{Job, State, Worker};
 
 /// Maximum number of workers that an explanation names, and of jobs for each of them.
 const NAMED_MAX: usize = 5;
+
+/// The granted tasks of a job that wait on workers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct WaitingTasks {
+    pub of_current_round: WaitingOnWorkers,
+    pub of_early_stages: u32,
+}
 
 /// Returns how many granted tasks of these jobs wait on workers. Jobs with no such task are
 /// omitted. `running` has every attempt that the workers of these jobs last reported as running,
@@ -24,8 +31,8 @@ pub fn waiting_on_workers(
     state: &State,
     jobs: &BTreeSet<JobId>,
     running: &BTreeSet<AttemptId>,
-) -> BTreeMap<JobId, WaitingOnWorkers> {
-    let mut counts: BTreeMap<JobId, WaitingOnWorkers> = BTreeMap::new();
+) -> BTreeMap<JobId, WaitingTasks> {
+    let mut counts: BTreeMap<JobId, WaitingTasks> = BTreeMap::new();
     let is_meant = |attempt: &AttemptId| jobs.contains(&attempt.job());
     let workers = state.workers();
     for worker in workers.filter(|worker| worker.running.iter().any(is_meant)) {
@@ -37,9 +44,12 @@ pub fn waiting_on_workers(
             .filter(is_meant)
         {
             let waiting = counts.entry(attempt.job()).or_default();
+            let is_current =
+                state.job(attempt.job()).map(Job::round_id) == Some(attempt.task.round);
             match attempt.task.kind {
-                TaskKind::Map => waiting.maps += 1,
-                TaskKind::Reduce => waiting.reduces += 1,
+                TaskKind::Map => waiting.of_current_round.maps += 1,
+                TaskKind::Reduce if is_current => waiting.of_current_round.reduces += 1,
+                TaskKind::Reduce => waiting.of_early_stages += 1,
                 TaskKind::Plan | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => {}
             }
         }

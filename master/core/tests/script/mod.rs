@@ -487,7 +487,11 @@ impl Runner {
                 let job: JobId = words.parse(1);
                 let running = self.liveness(words).attempts.into_keys().collect();
                 let counts = vivat_core::view::waiting_on_workers(state, &[job].into(), &running);
-                let waiting = counts.get(&job).copied().unwrap_or_default();
+                let waiting = counts
+                    .get(&job)
+                    .copied()
+                    .unwrap_or_default()
+                    .of_current_round;
                 format!("maps: {}, reduces: {}", waiting.maps, waiting.reduces)
             }
             "files" => format!("{:?}", vivat_core::job_files(state, words.parse(1))),

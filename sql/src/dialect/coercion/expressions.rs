@@ -252,7 +252,7 @@ fn place(operator: Operator) -> Option<Place> {
 }
 
 /// Replaces the columns of a plan by their converted values, under the same names.
-pub(super) fn project(plan: &mut Arc<LogicalPlan>, values: Vec<Expr>) -> Result<()> {
+pub(crate) fn project(plan: &mut Arc<LogicalPlan>, values: Vec<Expr>) -> Result<()> {
     if values.iter().all(|value| value.try_as_col().is_some()) {
         return Ok(());
     }

@@ -26,6 +26,7 @@ use datafusion::logical_expr::planner::{RawBinaryExpr, RawScalarExpr};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, binary_expr};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
+pub(crate) use self::expressions::project;
 use self::operands::{Coercion, Scope};
 use self::table::Place;
 pub(crate) use self::table::{INTEGER_DIGITS, is_null_word};

@@ -47,6 +47,9 @@ impl Coercion {
         default: &mut Expr,
         scope: Scope<'_>,
     ) -> Result<()> {
+        if scope.data_type(value) == DataType::Float16 {
+            *value = cast(std::mem::take(value), DataType::Float32);
+        }
         // Only the default follows the table, so that the values keep their type where they can.
         let mut copy = value.clone();
         self.all([&mut copy, &mut *default], scope, Place::Arguments)?;

@@ -1,17 +1,20 @@
 //! Corrects each table in `from` as soon as DataFusion has planned it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, TableReference};
 use datafusion::logical_expr::planner::{
     PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
 };
-use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, cast};
 use datafusion::sql::sqlparser::ast::TableFactor;
 
 use super::unique_keys;
-use crate::dialect::coercion::coerce;
+use crate::dialect::coercion::{coerce, project};
+use crate::inspect::columns;
 use crate::trees::RewriteTree;
 
 /// The alias of the first term of a recursive table. Its types must be final before the second
@@ -55,11 +58,24 @@ impl RelationPlanner for Relations {
 /// Coerces a first term early, but only if that changes a type. A text like `ifnull(n, '0')` does
 /// not count, because its readers decide whether it is a number.
 fn with_final_types(term: LogicalPlan) -> Result<LogicalPlan> {
-    let coerced = coerce(term.clone())?;
+    let coerced = coerce(without_16_bit_floats(term.clone())?)?;
     let mut fields = term.schema().fields().iter().zip(coerced.schema().fields());
     let changes_type =
         fields.any(|(old, new)| !old.data_type().is_string() && old.data_type() != new.data_type());
     Ok(if changes_type { coerced } else { term })
+}
+
+/// Any expression of the second term would make 32-bit floats of them.
+fn without_16_bit_floats(term: LogicalPlan) -> Result<LogicalPlan> {
+    let mut values = columns(&term);
+    for (value, field) in values.iter_mut().zip(term.schema().fields()) {
+        if *field.data_type() == DataType::Float16 {
+            *value = cast(std::mem::take(value), DataType::Float32);
+        }
+    }
+    let mut term = Arc::new(term);
+    project(&mut term, values)?;
+    Ok(Arc::unwrap_or_clone(term))
 }
 
 /// Names the scan of a table function after its call, below an alias with its former name.
