@@ -86,9 +86,11 @@ pub fn run(options: &Options) {
 fn print_growth(small: &Point, large: &Point) {
     let growth = large.took.div_duration_f64(small.took);
     println!("  ten times the input takes {growth:.1} times as long");
-    let (short, long) = (small.copy_took, large.copy_took);
-    let copy_growth = long.div_duration_f64(short);
-    println!("  a plain copy with fsync: {short:.2?} and {long:.2?}, {copy_growth:.1} times");
+    let copy_growth = large.copy_took.div_duration_f64(small.copy_took);
+    println!(
+        "  a plain copy with fsync: {:.2?} and {:.2?}, {copy_growth:.1} times",
+        small.copy_took, large.copy_took
+    );
     let goal = GROWTH_MAX.max((copy_growth * 10.0).floor() / 10.0);
     ratio_goal("the growth", growth, goal);
 }

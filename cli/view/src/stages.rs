@@ -20,7 +20,7 @@ const SKEWED_MS: u64 = 1_000;
 #[serde(rename_all = "lowercase")]
 #[display(rename_all = "lowercase")]
 pub enum StageState {
-    /// It has not begun: a stage that it reads is unfinished, or other stages fill the slots.
+    /// The stage has not begun: one that it reads is unfinished, or other stages fill the slots.
     #[default]
     Waiting,
     /// Its tasks run, or wait for slots.

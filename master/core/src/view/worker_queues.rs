@@ -34,6 +34,9 @@ pub fn waiting_on_workers(
 ) -> BTreeMap<JobId, WaitingTasks> {
     let mut counts: BTreeMap<JobId, WaitingTasks> = BTreeMap::new();
     let is_meant = |attempt: &AttemptId| jobs.contains(&attempt.job());
+    let is_current = |attempt: AttemptId| {
+        state.job(attempt.job()).map(Job::round_id) == Some(attempt.task.round)
+    };
     let workers = state.workers();
     for worker in workers.filter(|worker| worker.running.iter().any(is_meant)) {
         let queue = Queue::new(state, worker, running);
@@ -44,11 +47,9 @@ pub fn waiting_on_workers(
             .filter(is_meant)
         {
             let waiting = counts.entry(attempt.job()).or_default();
-            let is_current =
-                state.job(attempt.job()).map(Job::round_id) == Some(attempt.task.round);
             match attempt.task.kind {
                 TaskKind::Map => waiting.of_current_round.maps += 1,
-                TaskKind::Reduce if is_current => waiting.of_current_round.reduces += 1,
+                TaskKind::Reduce if is_current(attempt) => waiting.of_current_round.reduces += 1,
                 TaskKind::Reduce => waiting.of_early_stages += 1,
                 TaskKind::Plan | TaskKind::Close | TaskKind::Commit | TaskKind::Notify => {}
             }

@@ -49,6 +49,7 @@ impl Coercion {
     ) -> Result<()> {
         if scope.data_type(value) == DataType::Float16 {
             *value = cast(std::mem::take(value), DataType::Float32);
+            self.has_changed = true;
         }
         // Only the default follows the table, so that the values keep their type where they can.
         let mut copy = value.clone();

@@ -62,7 +62,9 @@ pub(in crate::apply) fn note_accepted(state: &mut State, attempt: AttemptId) {
     let Some(mut open) = active.open_round_mut(task.round) else {
         return;
     };
-    if let Some(earlier) = earlier.filter(|_| level >= Level::V0_3) {
+    if let Some(earlier) = earlier
+        && level >= Level::V0_3
+    {
         keep_mishap(&mut open, earlier, level);
     }
     if task.kind == TaskKind::Map {
