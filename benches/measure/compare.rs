@@ -1,4 +1,5 @@
-//! Compares the times of two binaries. This is the check that a change is no slower than a release.
+//! Compares the times and the memory of two binaries, to check that a change is no worse than a
+//! release.
 
 use crate::figures::ms;
 use crate::harness::binary;
@@ -6,7 +7,7 @@ use crate::options::Options;
 use crate::pair::Pair;
 use crate::{control, hand_over, leader_kill, workloads};
 
-/// The new binary may take this many times as long as the old one.
+/// The new binary may need this many times the time or the memory of the old one.
 const GOAL: f64 = 1.05;
 const RUNS_DEFAULT: usize = 9;
 /// What is compared if nothing is named. Every other workload can be named, too.
@@ -38,12 +39,24 @@ pub fn run(options: &Options) {
             "hand-over" => hand_over::compare(&pair),
             workload => workloads::compare(&pair, workload, options),
         };
-        let ratio = new.at(50).div_duration_f64(old.at(50));
-        let verdict = if ratio <= GOAL { "met" } else { "MISSED" };
-        let [old, new] = [old, new].map(|times| {
-            let [median, least, most] = [50, 0, 100].map(|percent| ms(times.at(percent)));
+        let texts = [&old, &new].map(|outcome| {
+            let [median, least, most] = [50, 0, 100].map(|percent| ms(outcome.times.at(percent)));
             format!("{median} ({least} to {most})")
         });
-        println!("{name:<16} old {old:<24} new {new:<24} {ratio:.3} {verdict}");
+        print_line(
+            name,
+            texts,
+            new.times.at(50).div_duration_f64(old.times.at(50)),
+        );
+
+        if let Some((old_kib, new_kib)) = old.peak_kib.zip(new.peak_kib) {
+            let texts = [old_kib, new_kib].map(|kib| format!("{} MiB", kib >> 10));
+            print_line("  peak memory", texts, new_kib as f64 / old_kib as f64);
+        }
     }
+}
+
+fn print_line(name: &str, [old, new]: [String; 2], ratio: f64) {
+    let verdict = if ratio <= GOAL { "met" } else { "MISSED" };
+    println!("{name:<16} old {old:<24} new {new:<24} {ratio:.3} {verdict}");
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::figures::Times;
 use crate::harness::{Cluster, Shape};
 use crate::load::Chain;
-use crate::pair::Pair;
+use crate::pair::{Outcome, Pair};
 use crate::writer::Writer;
 
 const BIN: Duration = Duration::from_millis(5);
@@ -23,7 +23,7 @@ pub fn run(times: usize, names: &[&str]) {
 }
 
 /// Returns the stalls of clusters without work, on an operator's call.
-pub fn compare(pair: &Pair) -> [Times; 2] {
+pub fn compare(pair: &Pair) -> [Outcome; 2] {
     let mut clusters = pair.clusters();
     pair.in_turn(|side, _| {
         let writer = Writer::start(&clusters[side]);

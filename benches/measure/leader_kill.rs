@@ -13,7 +13,7 @@ use crate::attempts::{self, Attempts, Pauses};
 use crate::figures::{Times, ms};
 use crate::harness::{Cluster, Extras, Shape};
 use crate::load::Chain;
-use crate::pair::Pair;
+use crate::pair::{Outcome, Pair};
 use crate::writer::Writer;
 
 /// Bins of the histogram of stalls.
@@ -69,7 +69,7 @@ pub fn run(kills: usize, names: &[&str]) {
 }
 
 /// Returns the stalls of clusters without work.
-pub fn compare(pair: &Pair) -> [Times; 2] {
+pub fn compare(pair: &Pair) -> [Outcome; 2] {
     let mut clusters = pair.clusters();
     pair.in_turn(|side, run| {
         let writer = Writer::start(&clusters[side]);

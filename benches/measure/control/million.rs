@@ -7,11 +7,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::{cluster, submit_noops, verdict, write_lines};
-use crate::figures::Times;
 use crate::harness::{Cluster, JobView};
 use crate::memory::peak_kib;
 use crate::options::Options;
-use crate::pair::Pair;
+use crate::pair::{Outcome, Pair};
 use crate::scale::Scaled;
 
 const TASKS: Scaled<usize> = Scaled::new(1_000_000, 2_000);
@@ -50,9 +49,18 @@ pub fn run(_options: &Options) {
     }
 }
 
-/// Returns the times of the job's maps, each on a new cluster.
-pub fn compare(pair: &Pair) -> [Times; 2] {
-    pair.in_turn(|side, _| run_maps(&mut pair.cluster(side)).0)
+/// Returns the times of the job's maps, each on a new cluster, and the highest peak of a master.
+pub fn compare(pair: &Pair) -> [Outcome; 2] {
+    let mut peaks_kib = [0; 2];
+    let outcomes = pair.in_turn(|side, _| {
+        let mut cluster = pair.cluster(side);
+        let (took, _) = run_maps(&mut cluster);
+        for seat in 0..3 {
+            peaks_kib[side] = peaks_kib[side].max(peak_kib(cluster.master(seat).id().into()));
+        }
+        took
+    });
+    Outcome::with_peaks(outcomes, peaks_kib)
 }
 
 /// Submits the job, restarts a follower twice amid it, and waits for the maps. Returns the time of

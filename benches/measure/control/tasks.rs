@@ -7,11 +7,10 @@ use tokio::runtime::Builder;
 use vivat_shared::ids::JobId;
 
 use super::{cluster, median, submit_noops, verdict, write_lines};
-use crate::figures::Times;
 use crate::harness::{Cluster, DEADLINE};
 use crate::memory::peak_kib;
 use crate::options::Options;
-use crate::pair::Pair;
+use crate::pair::{Outcome, Pair};
 use crate::scale::Scaled;
 
 const TASKS: Scaled<usize> = Scaled::new(100_000, 1_000);
@@ -45,7 +44,7 @@ pub fn run(options: &Options) {
 }
 
 /// Returns the times of all maps, at the rate that was seen.
-pub fn compare(pair: &Pair) -> [Times; 2] {
+pub fn compare(pair: &Pair) -> [Outcome; 2] {
     let clusters = pair.clusters();
     for cluster in &clusters {
         write_lines(cluster, "lines.txt", TASKS.get());

@@ -20,12 +20,11 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::attempts::LOG_FILTER;
-use crate::figures::Times;
 use crate::harness::{Cluster, Extras, Shape};
 use crate::limit;
 use crate::memory;
 use crate::options::Options;
-use crate::pair::Pair;
+use crate::pair::{Outcome, Pair};
 pub use check::Check;
 use check::assert_same;
 use inputs::Inputs;
@@ -59,19 +58,24 @@ pub fn run(options: &Options) {
     }
 }
 
-/// Returns the times of a workload with two binaries. Fails if their outputs differ.
-pub fn compare(pair: &Pair, name: &str, options: &Options) -> [Times; 2] {
-    let (row, clusters) = (row(name), pair.clusters());
+/// Returns a workload's times and the workers' memory with two binaries. Fails if their outputs
+/// differ.
+pub fn compare(pair: &Pair, name: &str, options: &Options) -> [Outcome; 2] {
+    let row = row(name);
+    let mut clusters = pair.clusters();
     let inputs = Inputs::make(&clusters[0], &row, row.bytes(options));
     let mut first = None;
-    pair.in_turn(|side, run| {
+    let mut peaks_kib = [0; 2];
+    let outcomes = pair.in_turn(|side, run| {
         let output = clusters[side].path(&format!("out-{run}"));
         let ran = sides::ours(&row, &clusters[side], &inputs.formed, &output);
+        peaks_kib[side] = worker_peaks(&mut clusters[side]).iter().sum();
         let wrote = check::checksum(&output);
         assert_eq!(*first.get_or_insert(wrote), wrote, "{name}: outputs differ");
         remove(&output);
         ran.took.expect("our side always runs")
-    })
+    });
+    Outcome::with_peaks(outcomes, peaks_kib)
 }
 
 /// Runs the hand-written program of a workload. The words are its name, the output and the inputs.
