@@ -180,6 +180,8 @@ def compare(
             shutil.rmtree("out", ignore_errors=True)
             os.sync()
             figures[name].append(timed(words, meanwhile) if name == "vivat" else timed(words))
+            # A check that fails below is about the side that was printed last.
+            print(f"  {name} took {figures[name][-1][0]:.1f} s", flush=True)
             answers.append(answer())
             assert answers[-1] == answers[0], f"{name} gives another answer"
     own = median(seconds for seconds, _ in figures["vivat"])
@@ -264,7 +266,8 @@ def embed() -> None:
         calls = set(map(tuple, table["call"].to_pylist()))
         # A batch that ran twice would leave a gap in the numbers of its process.
         assert all(call == 1 or (process, call - 1) in calls for process, call in calls)
-        assert len({process for process, _ in calls}) == SLOTS, "one model for each slot"
+        models = len({process for process, _ in calls})
+        assert models == SLOTS, f"{models} models did the work of {SLOTS} slots"
         return table["vector"].to_pylist()
 
     def kill_leader() -> None:

@@ -45,7 +45,9 @@ def cpu_seconds() -> float:
 
 def vivat(binary: str, tables: str, query: str, answer: Path) -> None:
     flags = [f"--tables={tables}", f"--output={answer}", "--output-format=parquet"]
-    subprocess.run([binary, "-q", "sql", *flags, query], check=True, stdout=subprocess.DEVNULL)
+    # A query that begins with a comment would look like a flag.
+    line = [binary, "-q", "sql", *flags, "--", query]
+    subprocess.run(line, check=True, stdout=subprocess.DEVNULL)
 
 
 def read_queries(folder: str) -> Iterator[tuple[str, str]]:
