@@ -100,7 +100,6 @@ pub use vivat_programs::{
 };
 
 /// Runs the command that the process was started with.
-#[must_use]
 pub fn main() -> ExitCode {
     with_programs([]).run()
 }
@@ -122,11 +121,11 @@ pub struct Vivat {
 impl Vivat {
     /// Runs the command that the process was started with. Ends with exit code 2 if the name of a
     /// program is invalid or taken.
-    #[must_use]
     pub fn run(mut self) -> ExitCode {
         // With huge pages, each thread's part of the heap takes at least 2 MiB. That adds up to
         // more than half of a small process's memory. So this precedes the first allocation.
         process::system::allow_huge_pages(false);
+        process::allocator::release_freed_memory_on_time();
         if std::env::args_os().nth(1).as_deref() == Some(vivat_exec::SUPERVISOR_ARGUMENT.as_ref()) {
             return vivat_exec::supervise();
         }

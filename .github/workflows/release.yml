@@ -44,7 +44,7 @@ jobs:
           - machine: ubuntu-24.04-arm
             name: aarch64
     runs-on: ${{ matrix.machine }}
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 90
     steps:
       - run: apt-get update && apt-get install --yes python3-venv

@@ -40,7 +40,7 @@ fn read(file: &File, data: &mut [u8], from: usize) -> io::Result<[Vec<Entry>; TH
     file.read_exact_at(data, from as u64)?;
     let records = data.len() / RECORD_BYTES;
     let mut halves = [(); THREADS].map(|()| Vec::with_capacity(records / THREADS * 5 / 4));
-    for (number, record) in data.chunks_exact(RECORD_BYTES).enumerate() {
+    for (number, record) in data.as_chunks::<RECORD_BYTES>().0.iter().enumerate() {
         let mut key = [0; 16];
         key[..KEY_BYTES].copy_from_slice(&record[..KEY_BYTES]);
         let at = (from / RECORD_BYTES + number) as u128;

@@ -72,7 +72,12 @@ fn key(options: &Options) {
     let cluster = Cluster::start(Shape::default());
     generate(&cluster, "tera", options.size(), "even.bin");
     let mut records = fs::read(cluster.path("even.bin")).expect("it was generated");
-    for record in records.chunks_exact_mut(RECORD_BYTES).step_by(2) {
+    for record in records
+        .as_chunks_mut::<RECORD_BYTES>()
+        .0
+        .iter_mut()
+        .step_by(2)
+    {
         record[..HOT_KEY.len()].copy_from_slice(HOT_KEY);
     }
     fs::write(cluster.path("skewed.bin"), records).expect("a file can be written");

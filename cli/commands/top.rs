@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use vivat_client::{ClientOptions, ClusterView, JobPage, LeaderClient, NodeView};
 use vivat_shared::shown::{shown, thousands};
 use vivat_shared::view::JobView;
@@ -140,7 +140,7 @@ impl Frame {
             (None, why) => format!("NO LEADER: {}", why.unwrap_or_default()),
         };
         let answering = cluster.masters.iter().filter(|it| it.reachable).count();
-        let now = Zoned::now().strftime("%H:%M:%S").to_string();
+        let now = ZonedDateTime::now().strftime("%H:%M:%S").to_string();
         line(format!(
             "{now}  {leader}, {answering} of {} masters answer",
             cluster.masters.len()

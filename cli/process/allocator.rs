@@ -1,11 +1,28 @@
-//! Settings of the allocator, which it reads when a process starts.
+//! Settings of the allocator.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use mimalloc::sys::{mi_option_allow_thp, mi_option_arena_purge_mult};
+
 /// How long freed pages are kept, in milliseconds; read once, before `main`.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
+
+/// Makes the allocator release all freed memory after [`PURGE_DELAY`]. By default it waits four
+/// times as long, and keeps every free range that is smaller than a huge page. A variable of the
+/// environment still wins.
+pub fn release_freed_memory_on_time() {
+    let options = [
+        ("MIMALLOC_ARENA_PURGE_MULT", mi_option_arena_purge_mult),
+        ("MIMALLOC_ALLOW_THP", mi_option_allow_thp),
+    ];
+    for (variable, option) in options {
+        if std::env::var_os(variable).is_none() {
+            mimalloc::option_set(option, 1);
+        }
+    }
+}
 
 /// Re-executes this process with an allocator that releases freed memory soon, so that a worker
 /// stays within its `--memory`. By default, freed memory is kept for a second, which can double

@@ -14,7 +14,7 @@
 # Where the binary comes from: `source` or `outside`. For `outside`, the build's context has image/
 # with /vivat and what it links to, and an empty state/.
 ARG BINARY=source
-ARG RUST=rust:1.95-slim-bookworm
+ARG RUST=rust:1.100-slim-bookworm
 
 FROM ${RUST} AS source
 WORKDIR /source

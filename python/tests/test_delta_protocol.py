@@ -53,6 +53,19 @@ def test_property_guards_in_any_spelling(name: str, value: str, statement: str, 
     assert (rows(0), rows()) == ([0], [1])
 
 
+@pytest.mark.parametrize(
+    "feature", ["checkpointProtection", slow("collations"), slow("icebergCompatV2"), slow("future")]
+)
+def test_table_with_a_feature_that_vivat_does_not_follow_is_only_read(feature: str) -> None:
+    write(0)
+    features = [feature, "columnMapping", "domainMetadata"]
+    protocol = {"minReaderVersion": 2, "minWriterVersion": 7, "writerFeatures": features}
+    commit(1).write_text(json.dumps({"protocol": protocol}))
+    assert feature in sql("select 1 as n, 'a' as c", *APPEND, code=4).stderr
+    assert feature in sql("vacuum 'lake'", code=4).stderr
+    assert sql("select n from 'lake'").stdout.split() == ["n", "0"]
+
+
 def test_table_of_writer_version_4_takes_appends_until_it_has_a_constraint() -> None:
     stated = {"delta.enableChangeDataFeed": "true", "delta.checkpointInterval": "1"}
     write(0, configuration=stated)

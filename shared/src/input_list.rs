@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::binary;
 use crate::dataset::SCHEME;
 use crate::job::{InputPattern, JobSpec, StepInput, Visibility};
 use crate::limits::{INPUTS_MAX, JOB_SPEC_BYTES_MAX};
@@ -20,7 +21,7 @@ pub const PARAMETER: &str = "input.names";
 /// Returns true if the names of a job's inputs must move into a dataset.
 #[must_use]
 pub fn is_needed(spec: &JobSpec) -> bool {
-    let bytes = postcard::experimental::serialized_size(spec).unwrap_or(usize::MAX);
+    let bytes = binary::size(spec);
     // With only two names, something else makes the specification too long.
     spec.inputs.len() > 2 && (spec.inputs.len() > INPUTS_MAX || bytes > JOB_SPEC_BYTES_MAX)
 }
@@ -30,8 +31,8 @@ pub fn is_needed(spec: &JobSpec) -> bool {
 /// # Errors
 ///
 /// Returns an error if encoding fails, which no inputs can cause.
-pub fn encode(inputs: &[InputPattern]) -> Result<Vec<u8>, postcard::Error> {
-    postcard::to_stdvec(inputs)
+pub fn encode(inputs: &[InputPattern]) -> Result<Vec<u8>, binary::EncodeError> {
+    postcard::to_vec(inputs)
 }
 
 /// Decodes the inputs from the dataset.
@@ -39,8 +40,8 @@ pub fn encode(inputs: &[InputPattern]) -> Result<Vec<u8>, postcard::Error> {
 /// # Errors
 ///
 /// Returns an error if the bytes aren't such a list.
-pub fn decode(bytes: &[u8]) -> Result<Vec<InputPattern>, postcard::Error> {
-    postcard::from_bytes(bytes)
+pub fn decode(bytes: &[u8]) -> Result<Vec<InputPattern>, binary::DecodeError> {
+    binary::decode(bytes)
 }
 
 /// Returns the specification with the dataset `name` in place of the inputs.

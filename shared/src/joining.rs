@@ -48,7 +48,7 @@ impl FromStr for Digest {
                 expected: "a digest of 64 digits 0-9 and a-f",
             });
         }
-        for (byte, pair) in digest.0.iter_mut().zip(digits.chunks_exact(2)) {
+        for (byte, pair) in digest.0.iter_mut().zip(digits.as_chunks::<2>().0) {
             *byte = value(pair[0]) * 16 + value(pair[1]);
         }
         Ok(digest)

@@ -6,6 +6,7 @@
 
 pub mod activity;
 pub mod attempt;
+pub mod binary;
 pub mod caller;
 pub mod cause;
 pub mod commands;

@@ -10,7 +10,7 @@ use crate::attempt::{InputFile, PlanChunk};
 /// canonical encoding (postcard). Returns the number of encoded bytes, which
 /// [`crate::limits::PLAN_CHUNK_BYTES_MAX`] limits.
 pub fn checksum(running: &mut u32, chunk: &PlanChunk) -> usize {
-    let bytes = postcard::to_stdvec(chunk)
+    let bytes = postcard::to_vec(chunk)
         .expect("strings, integers and vectors of known length always encode");
     *running = crc32c::crc32c_append(*running, &bytes);
     bytes.len()

@@ -4,6 +4,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use vivat_engine::EngineError;
 use vivat_shared::attempt::InputFile;
+use vivat_shared::binary;
 
 use crate::errors::failed;
 
@@ -27,7 +28,7 @@ impl From<SampledFile> for InputFile {
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, EngineError> {
-    postcard::to_stdvec(&(PLANNER, value))
+    postcard::to_vec(&(PLANNER, value))
         .map_err(std::io::Error::other)
         .and_then(|bytes| zstd::bulk::compress(&bytes, 1))
         .map_err(|error| failed(format!("the plan cannot be stored: {error}")))
@@ -36,9 +37,9 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, EngineError> {
 /// Returns `None` if another version has stored it.
 pub(crate) fn decode<T: DeserializeOwned>(packed: &[u8]) -> Option<T> {
     let bytes = zstd::decode_all(packed).ok()?;
-    let (planner, rest) = postcard::take_from_bytes::<[&str; 2]>(&bytes).ok()?;
+    let (planner, rest) = binary::decode_prefix::<[&str; 2]>(&bytes).ok()?;
     if planner != PLANNER {
         return None;
     }
-    postcard::from_bytes(rest).ok()
+    binary::decode(rest).ok()
 }

@@ -147,7 +147,7 @@ impl Tuning {
                 .input_bytes
                 .div_ceil((given.memory_bytes / SORT_FACTOR / shrinking).clamp(1, RANGE_BYTES_MAX)),
             // A join can make far more of a small input, which is why memory was short.
-            merging: Some(merging).filter(|_| given.partitions.is_none() && shortages == 0),
+            merging: (given.partitions.is_none() && shortages == 0).then_some(merging),
             broadcast_bytes: if is_short {
                 0
             } else {

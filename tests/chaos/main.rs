@@ -29,8 +29,6 @@
 //! - a worker was declared lost because of a master's fault, or
 //! - the cluster has not recovered within a minute after a fault.
 
-#![expect(clippy::print_stdout, reason = "the program prints its results")]
-
 mod access;
 mod clients;
 mod faults;

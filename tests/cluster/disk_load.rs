@@ -119,7 +119,7 @@ impl Load {
 }
 
 async fn submit_for_ever(client: LeaderClient, prefix: String, to: Arc<Mutex<Acknowledged>>) {
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         let key = format!("{prefix}-{number}");
         match client.submit_job(&key, &spec()).await {
             Ok(submitted) => {

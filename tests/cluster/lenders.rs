@@ -5,7 +5,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use jiff::{ToSpan, Zoned};
+use jiff::{ToSpan, ZonedDateTime};
 
 use crate::harness::{Cluster, Extras, Job, Shape, describe, parse, words};
 
@@ -35,7 +35,7 @@ fn held_by(cluster: &Cluster) -> Option<String> {
 
 #[test]
 fn worker_takes_nothing_outside_its_hours_and_says_so() {
-    let now = Zoned::now();
+    let now = ZonedDateTime::now();
     let at = |hours: i64| (&now + hours.hours()).strftime("%H:%M").to_string();
     let hours = format!("{}-{}", at(2), at(4));
     let cluster = with_worker_args(&["--hours", &hours]);

@@ -39,7 +39,7 @@ impl Hours {
     pub(crate) fn are_on(&self, clock: &WallClock) -> bool {
         let now = i64::try_from(clock.now_ms()).unwrap_or(i64::MAX);
         let now = Timestamp::from_millisecond(now).unwrap_or(Timestamp::MAX);
-        self.contain(now.to_zoned(TimeZone::system()).time())
+        self.contain(now.to_zoned_datetime(TimeZone::system()).time())
     }
 }
 

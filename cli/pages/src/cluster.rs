@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use vivat_client::{ClusterView, MasterView, NodeView};
 use vivat_shared::shown::thousands;
@@ -70,7 +70,7 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     })
 }
 
-fn masters(view: &ClusterView) -> Markup {
+fn masters(view: &ClusterView) -> Html {
     let newest = view
         .masters
         .iter()
@@ -103,7 +103,7 @@ fn masters(view: &ClusterView) -> Markup {
     }
 }
 
-fn lag(master: &MasterView, newest: u64) -> Markup {
+fn lag(master: &MasterView, newest: u64) -> Html {
     let behind = newest.saturating_sub(master.applied_index);
     html! {
         @if let Some(lag) = &master.not_following {
@@ -126,7 +126,7 @@ fn ago(ms: u64) -> String {
     format!("{} ago", TimeSpan::from_ms(ms).coarse())
 }
 
-fn no_workers(view: &ClusterView) -> Markup {
+fn no_workers(view: &ClusterView) -> Html {
     html! {
         @match view.leader_seat {
             Some(_) => p { "No worker is registered." },
@@ -136,7 +136,7 @@ fn no_workers(view: &ClusterView) -> Markup {
 }
 
 /// Shows one page of workers, starting at position `first`.
-fn workers(nodes: &[NodeView], first: usize, address: &Address) -> Markup {
+fn workers(nodes: &[NodeView], first: usize, address: &Address) -> Html {
     let names = [
         "Worker",
         "State",
@@ -162,7 +162,7 @@ fn workers(nodes: &[NodeView], first: usize, address: &Address) -> Markup {
     }
 }
 
-fn worker(node: &NodeView) -> Markup {
+fn worker(node: &NodeView) -> Html {
     let worker = &node.worker;
 
     html! {
@@ -198,7 +198,7 @@ fn worker(node: &NodeView) -> Markup {
     }
 }
 
-fn elections(elections: &[Election]) -> Markup {
+fn elections(elections: &[Election]) -> Html {
     let rows = html! {
         @for election in elections {
             tr {

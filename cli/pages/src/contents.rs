@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 use vivat_client::LeaderClient;
 use vivat_client::data::{DatasetReader, DatasetView, Workers};
@@ -88,7 +88,7 @@ impl Contents {
         Ok(())
     }
 
-    pub fn markup(&self, view: &DatasetView) -> Markup {
+    pub fn markup(&self, view: &DatasetView) -> Html {
         let shown = self.files.len() as u64;
         html! {
             @if let Some(problem) = &self.problem {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use vivat_client::data::{BlockCopy, DatasetView};
 use vivat_shared::shown::thousands;
@@ -86,7 +86,7 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
 }
 
 /// Shows how many copies are missing, and which are being made.
-fn copying(datasets: &[DatasetView], names: &WorkerNames) -> Markup {
+fn copying(datasets: &[DatasetView], names: &WorkerNames) -> Html {
     html! {
         @if let Some(missing) = missing_copies(datasets) { p { "Missing copies: " (missing) } }
         @if datasets.iter().any(|it| !it.copying.is_empty()) {
@@ -101,7 +101,7 @@ fn copying(datasets: &[DatasetView], names: &WorkerNames) -> Markup {
     }
 }
 
-fn copy_row(dataset: &DatasetView, copy: &BlockCopy, names: &WorkerNames) -> Markup {
+fn copy_row(dataset: &DatasetView, copy: &BlockCopy, names: &WorkerNames) -> Html {
     html! {
         tr {
             th scope="row" { (copy.block.id) }
@@ -113,7 +113,7 @@ fn copy_row(dataset: &DatasetView, copy: &BlockCopy, names: &WorkerNames) -> Mar
     }
 }
 
-fn row(dataset: &DatasetView) -> Markup {
+fn row(dataset: &DatasetView) -> Html {
     html! {
         tr {
             th scope="row" {
@@ -130,7 +130,7 @@ fn row(dataset: &DatasetView) -> Markup {
     }
 }
 
-fn copies(dataset: &DatasetView) -> Markup {
+fn copies(dataset: &DatasetView) -> Html {
     html! {
         (dataset.replicas)
         @if dataset.short_blocks > 0 { ", " (thousands(dataset.short_blocks.into())) " short" }
@@ -192,7 +192,7 @@ pub async fn dataset(site: &Site, address: &Address, name: &str) -> Result<Page,
 }
 
 /// Returns the workers that have a block, and whether it needs more copies.
-fn holders(block: &Block, wanted: u32) -> Markup {
+fn holders(block: &Block, wanted: u32) -> Html {
     let live = block.workers.len();
     html! {
         @for holder in &block.holders { (text(holder)) " " }

@@ -1,6 +1,6 @@
 //! The frame of every page: the head, the links between pages, and the equivalent terminal command.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use serde_json::Value;
 use vivat_shared::failed_inputs::lacks_inputs;
 use vivat_shared::view::JobView;
@@ -19,7 +19,7 @@ const SECTIONS: [(&str, &str); 4] = [
 ];
 
 /// Returns a whole document.
-pub fn whole(address: &Address, page: &Page) -> Markup {
+pub fn whole(address: &Address, page: &Page) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -53,7 +53,7 @@ pub fn whole(address: &Address, page: &Page) -> Markup {
 }
 
 /// Returns the part of a document that changes.
-pub fn content(address: &Address, page: &Page) -> Markup {
+pub fn content(address: &Address, page: &Page) -> Html {
     html! {
         (page.body)
         footer {
@@ -90,12 +90,12 @@ pub fn text(text: &str) -> std::borrow::Cow<'_, str> {
 }
 
 /// Returns a word for a state, in its colour.
-pub fn state(word: &str) -> Markup {
+pub fn state(word: &str) -> Html {
     html! { span class={ "state " (word) } { (word) } }
 }
 
 /// Returns the state of a job. A success without some inputs must not look like any other.
-pub fn job_state(job: &JobView) -> Markup {
+pub fn job_state(job: &JobView) -> Html {
     let failed = failed_inputs::summary(job).filter(|_| lacks_inputs(job.state, &job.details));
     match failed {
         Some(failed) => html! { span.state.partial { "succeeded, but " (failed) } },
@@ -104,13 +104,13 @@ pub fn job_state(job: &JobView) -> Markup {
 }
 
 /// Returns the beginning of a job's query or command, for a list.
-pub fn statement(job: &JobView) -> Markup {
+pub fn statement(job: &JobView) -> Html {
     html! { @if !job.statement.is_empty() { code.statement.quiet { (text(&job.statement)) } } }
 }
 
 /// Returns a table. Screen readers read its caption. A table that is wider than the window gets its
 /// own scroll area, which works with the keyboard.
-pub fn table(caption: &str, heads: &Markup, rows: &Markup) -> Markup {
+pub fn table(caption: &str, heads: &Html, rows: &Html) -> Html {
     html! {
         div.wide tabindex="0" role="region" aria-label=(caption) {
             table {
@@ -123,12 +123,12 @@ pub fn table(caption: &str, heads: &Markup, rows: &Markup) -> Markup {
 }
 
 /// Returns preformatted text. Long text gets its own scroll area, which works with the keyboard.
-pub fn lines(label: &str, text: &str) -> Markup {
+pub fn lines(label: &str, text: &str) -> Html {
     html! { pre tabindex="0" role="group" aria-label=(label) { (text) } }
 }
 
 /// Returns the head of a table. `>` before a name aligns it with numbers, to the right.
-pub fn heads(names: &[&str]) -> Markup {
+pub fn heads(names: &[&str]) -> Html {
     html! {
         thead {
             tr {
@@ -144,6 +144,6 @@ pub fn heads(names: &[&str]) -> Markup {
 }
 
 /// Returns a part of a page under a heading.
-pub fn card(title: &str, content: &Markup) -> Markup {
+pub fn card(title: &str, content: &Html) -> Html {
     html! { section.card { h2 { (title) } (content) } }
 }

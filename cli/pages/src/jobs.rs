@@ -1,7 +1,7 @@
 //! The list of jobs, with filters, sorting and pagination. All three are in the address, so a view
 //! can be shared as a link.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use vivat_client::JobPage;
 use vivat_shared::identity::Name;
@@ -120,7 +120,7 @@ fn command(asked: &JobQuery, address: &Address) -> String {
     shlex::try_join(words.iter().map(String::as_str)).unwrap_or_default()
 }
 
-fn filters(address: &Address) -> Markup {
+fn filters(address: &Address) -> Html {
     let value = |name: &str| address.get(name).unwrap_or_default().to_owned();
     let fields = [
         ("text", "Text", "id, name, query"),
@@ -158,7 +158,7 @@ fn filters(address: &Address) -> Markup {
 }
 
 /// Says which part of the list is shown, with links to the parts before and after it.
-fn pages(address: &Address, found: &JobPage, from: u32) -> Markup {
+fn pages(address: &Address, found: &JobPage, from: u32) -> Html {
     let shown = u32::try_from(found.jobs.len()).unwrap_or(u32::MAX);
     let until = from.saturating_add(shown);
     let count = |number: u32| thousands(number.into());
@@ -183,7 +183,7 @@ fn pages(address: &Address, found: &JobPage, from: u32) -> Markup {
 }
 
 /// Returns a column heading. A click sorts by the column, and a second click reverses the order.
-fn head(address: &Address, name: &str, by: JobOrder, order: JobOrder, ascending: bool) -> Markup {
+fn head(address: &Address, name: &str, by: JobOrder, order: JobOrder, ascending: bool) -> Html {
     let is_sorted = by == order;
     let turned = if is_sorted && !ascending { "true" } else { "" };
     let sorted = match (is_sorted, ascending) {
@@ -198,7 +198,7 @@ fn head(address: &Address, name: &str, by: JobOrder, order: JobOrder, ascending:
     html! { th.number[is_number] scope="col" aria-sort=[sorted] { a href=(link) { (name) } } }
 }
 
-fn row(job: &JobView) -> Markup {
+fn row(job: &JobView) -> Html {
     let submitter = job.submission.submitted_by.as_str();
     let owner = job.owner.as_ref().map_or(submitter, Name::as_str);
     html! {

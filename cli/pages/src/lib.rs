@@ -41,7 +41,7 @@ use axum::http::{Method, StatusCode, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use maud::Markup;
+use maud::Html;
 use serde_json::Value;
 use vivat_client::LeaderClient;
 use vivat_view::failure::{Failure, exit};
@@ -62,7 +62,7 @@ struct Page {
     title: String,
     /// The equivalent terminal command.
     command: String,
-    body: Markup,
+    body: Html,
     /// Whether it can still change.
     is_live: bool,
     /// Builds the page's JSON. It is lazy, because browsers do not need it.

@@ -189,7 +189,7 @@ fn acceptor(pem: &[u8]) -> Result<TlsAcceptor, String> {
         .collect::<Result<_, _>>()
         .map_err(|error| error.to_string())?;
     let key = PrivateKeyDer::from_pem_slice(pem).map_err(|error| error.to_string())?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(vivat_identity::cryptography());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?

@@ -1,6 +1,6 @@
 //! The top of the first page: whether all is well, and what is running.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vivat_client::{ClusterView, NodeView, Usage};
 use vivat_shared::schedule::ScheduleReport;
 use vivat_shared::shown::thousands;
@@ -173,7 +173,7 @@ impl Overview {
     }
 
     /// Says whether all is well.
-    pub fn verdict(&self, view: &ClusterView) -> Markup {
+    pub fn verdict(&self, view: &ClusterView) -> Html {
         let Some(seat) = view.leader_seat else {
             return html! {
                 section.verdict.failure role="alert" {
@@ -195,7 +195,7 @@ impl Overview {
     }
 
     /// Shows running jobs, then the newest others, and the use of slots.
-    pub fn work(&self, view: &ClusterView, nodes: &[NodeView]) -> Markup {
+    pub fn work(&self, view: &ClusterView, nodes: &[NodeView]) -> Html {
         let connected = nodes.iter().filter(|it| it.worker.state.is_connected());
         let slots = connected
             .map(|it| it.worker.slots)
@@ -254,7 +254,7 @@ fn wait_problem(reason: &str) -> Option<String> {
     (!is_usual).then(|| format!("waits: {reason}"))
 }
 
-fn job(job: &JobView) -> Markup {
+fn job(job: &JobView) -> Html {
     let (done, all) = (
         job.map.completed + job.reduce.completed,
         job.map.total + job.reduce.total,

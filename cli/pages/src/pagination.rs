@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vivat_shared::shown::thousands;
 use vivat_view::failure::Failure;
 
@@ -27,7 +27,7 @@ pub struct Pagination {
 impl Pagination {
     /// Says which part this is, with links to the parts before and after it. Returns nothing if the
     /// whole list is shown.
-    pub fn links(&self, address: &Address) -> Markup {
+    pub fn links(&self, address: &Address) -> Html {
         let (shown, all) = (&self.shown, self.all);
         let before = shown.start.saturating_sub(self.step);
         // The browser stays at a list whose heading has this id.

@@ -48,10 +48,10 @@ fn written(address: SocketAddr) -> String {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
     };
-    let words = bytes.chunks_exact(4).map(|word| {
-        let word: [u8; 4] = word.try_into().unwrap_or_default();
-        format!("{:08X}", u32::from_ne_bytes(word))
-    });
+    let (words, _) = bytes.as_chunks();
+    let words = words
+        .iter()
+        .map(|word| format!("{:08X}", u32::from_ne_bytes(*word)));
     format!("{}:{:04X}", words.collect::<String>(), address.port())
 }
 

@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use vivat_shared::activity::{AttemptRun, HeldAttempts, JobMoment, JobSummary};
 use vivat_shared::ids::JobId;
@@ -144,7 +144,7 @@ impl Moment {
         })
     }
 
-    fn body(&self) -> Markup {
+    fn body(&self) -> Html {
         let (at_ms, end_ms) = (self.then.at_ms, self.summary.end_ms);
         html! {
             h1 { a href={ "/jobs/" (self.job) } { (self.job) } " after " (span(at_ms.into())) }
@@ -174,7 +174,7 @@ impl Moment {
     }
 
     /// Shows how many attempts were running, waiting and finished at this moment.
-    fn counts(&self) -> Markup {
+    fn counts(&self) -> Html {
         let then = &self.then;
         let (running, waiting) = then.running_and_waiting();
         html! {
@@ -195,7 +195,7 @@ impl Moment {
     }
 
     /// Shows how many attempts each worker had.
-    fn workers(&self) -> Markup {
+    fn workers(&self) -> Html {
         let mut workers: Vec<&HeldAttempts> = self.then.workers.iter().collect();
         workers.sort_by_key(|held| Reverse((held.running, held.waiting)));
         let shown = workers.len().min(WORKERS_MAX);
@@ -220,7 +220,7 @@ impl Moment {
     }
 
     /// Lists the attempts that were granted at this moment, by worker.
-    fn attempts(&self) -> Markup {
+    fn attempts(&self) -> Html {
         let by_worker = |one: &AttemptRun, next: &AttemptRun| one.span.worker == next.span.worker;
         html! {
             @if self.has_more() {
@@ -237,7 +237,7 @@ impl Moment {
         }
     }
 
-    fn row(&self, run: &AttemptRun) -> Markup {
+    fn row(&self, run: &AttemptRun) -> Html {
         let span = &run.span;
         html! {
             tr {
@@ -251,7 +251,7 @@ impl Moment {
     }
 
     /// Lists attempts that had ended without a result.
-    fn mishaps(&self) -> Markup {
+    fn mishaps(&self) -> Html {
         let then = &self.then;
         let all = u64::from(then.failed) + u64::from(then.killed) + u64::from(then.lost);
         let shown = then.mishaps.len().min(MISHAPS_MAX);

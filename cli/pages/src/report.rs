@@ -1,7 +1,7 @@
 //! One file with everything about a job, for example for a bug report. It needs no network, no
 //! script and no other file.
 
-use maud::{DOCTYPE, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use vivat_client::LeaderClient;
 use vivat_client::json::timestamp;
 use vivat_shared::ids::JobId;
@@ -32,7 +32,7 @@ pub async fn report(client: &LeaderClient, job: JobId) -> Result<String, Failure
                 meta http-equiv="Content-Security-Policy" content=(POLICY);
                 meta name="viewport" content="width=device-width";
                 title { (title(&facts.job)) " · Vivat" }
-                style { (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body.report {
                 main {

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vivat_client::LeaderClient;
 use vivat_client::data::{DatasetReader, Workers};
 use vivat_engine::typed::Preview;
@@ -84,7 +84,7 @@ pub async fn preview(
 }
 
 impl ResultPreview {
-    pub fn markup(&self, job: JobId) -> Markup {
+    pub fn markup(&self, job: JobId) -> Html {
         html! {
             h2 { "Result" }
             @match (&self.table, self.unreadable) {
@@ -101,7 +101,7 @@ impl ResultPreview {
     }
 }
 
-fn rows(preview: &Preview) -> Markup {
+fn rows(preview: &Preview) -> Html {
     let heads = html! {
         thead {
             tr { @for it in &preview.columns { th.number[it.1] scope="col" { (text(&it.0)) } } }

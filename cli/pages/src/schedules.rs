@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use vivat_client::json::timestamp;
 use vivat_shared::schedule::{Run, RunState, ScheduleReport, ScheduleView};
@@ -77,7 +77,7 @@ pub async fn page(site: &Site, address: &Address) -> Result<Page, Failure> {
     })
 }
 
-fn row(schedule: &ScheduleReport) -> Markup {
+fn row(schedule: &ScheduleReport) -> Html {
     html! {
         tr {
             th scope="row" { a href=(link(&schedule.name)) { (text(&schedule.name)) } }
@@ -95,7 +95,7 @@ fn row(schedule: &ScheduleReport) -> Markup {
 }
 
 /// Returns the mark of a run. Its sign tells the state without its colour.
-fn mark(schedule: &ScheduleView, run: &Run) -> Markup {
+fn mark(schedule: &ScheduleView, run: &Run) -> Html {
     let sign = match run.state {
         RunState::Queued | RunState::Running => "•",
         RunState::Succeeded => "✓",
@@ -114,11 +114,11 @@ fn mark(schedule: &ScheduleView, run: &Run) -> Markup {
     }
 }
 
-fn time(schedule: &ScheduleView, at_ms: u64) -> Markup {
+fn time(schedule: &ScheduleView, at_ms: u64) -> Html {
     html! { time datetime=(timestamp(at_ms)) { (local_time(schedule, at_ms).replace('T', " ")) } }
 }
 
-fn trigger(schedule: &ScheduleView) -> Markup {
+fn trigger(schedule: &ScheduleView) -> Html {
     html! { code { (text(&view::trigger(schedule))) } " " span.quiet { (text(&schedule.zone)) } }
 }
 

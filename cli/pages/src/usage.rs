@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vivat_client::{Usage, UsageSample};
 
 /// The width of the drawing in seconds.
@@ -15,7 +15,7 @@ pub fn figure(
     full: u32,
     unit: &str,
     value: fn(&UsageSample) -> Option<u32>,
-) -> Markup {
+) -> Html {
     let point = |it: &UsageSample| Some((SECONDS.saturating_sub(it.seconds_ago), value(it)?));
     let points: Vec<(u32, u32)> = usage.samples.iter().filter_map(point).collect();
     let full = points.iter().map(|it| it.1).fold(full.max(1), u32::max);
@@ -45,7 +45,7 @@ pub fn figure(
 }
 
 /// Draws how many of the slots were busy.
-pub fn slots(usage: &Usage, slots: u32) -> Markup {
+pub fn slots(usage: &Usage, slots: u32) -> Html {
     figure("Busy slots", usage, slots, &format!(" of {slots}"), |it| {
         Some(it.busy_slots)
     })

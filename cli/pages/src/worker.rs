@@ -1,6 +1,6 @@
 //! One worker: its machine, what it runs, and how busy it was.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use vivat_client::{NodeView, Usage, UsageSample};
 use vivat_view::failure::Failure;
@@ -54,7 +54,7 @@ pub async fn page(site: &Site, name: &str) -> Result<Page, Failure> {
     })
 }
 
-fn body(node: &NodeView, usage: &Usage) -> Markup {
+fn body(node: &NodeView, usage: &Usage) -> Html {
     let worker = &node.worker;
     html! {
         h1 { (text(&worker_names::label_of(node))) " " (state(worker.state.word())) }
@@ -82,7 +82,7 @@ fn body(node: &NodeView, usage: &Usage) -> Markup {
 }
 
 /// Names a worker that has a health record, with the reason and what to do.
-pub fn health_warning(node: &NodeView) -> Markup {
+pub fn health_warning(node: &NodeView) -> Html {
     html! {
         @if let Some(record) = &node.worker.health {
             p.warning {
@@ -94,7 +94,7 @@ pub fn health_warning(node: &NodeView) -> Markup {
     }
 }
 
-fn machine(node: &NodeView, usage: &Usage) -> Markup {
+fn machine(node: &NodeView, usage: &Usage) -> Html {
     let (worker, disk, labels) = (&node.worker, &node.drain, format::labels(node));
     html! {
         dl {

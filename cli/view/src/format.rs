@@ -22,7 +22,7 @@ pub fn clock(at_ms: u64) -> String {
         .ok()
         .and_then(|it| Timestamp::from_millisecond(it).ok());
     at.map_or_else(String::new, |at| {
-        at.to_zoned(jiff::tz::TimeZone::system())
+        at.to_zoned_datetime(jiff::tz::TimeZone::system())
             .strftime("%F %T %Z")
             .to_string()
     })

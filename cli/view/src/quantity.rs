@@ -137,7 +137,7 @@ impl FromStr for Moment {
 /// Reads a date and a time of this machine's time zone.
 fn here(text: &str) -> Option<Timestamp> {
     let at: DateTime = text.parse().ok()?;
-    Some(at.to_zoned(TimeZone::system()).ok()?.timestamp())
+    Some(at.to_zoned_datetime(TimeZone::system()).ok()?.timestamp())
 }
 
 /// A number of cores, possibly fractional: `2`, `1.5`, `0.25`.

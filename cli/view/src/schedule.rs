@@ -158,7 +158,7 @@ pub fn local_time(view: &ScheduleView, at_ms: u64) -> String {
         .and_then(|ms| Timestamp::from_millisecond(ms).ok());
     match (at, TimeZone::get(&view.zone)) {
         (Some(at), Ok(zone)) if view.zone != "UTC" => {
-            at.to_zoned(zone).strftime("%FT%T%:z").to_string()
+            at.to_zoned_datetime(zone).strftime("%FT%T%:z").to_string()
         }
         _ => timestamp(at_ms),
     }

@@ -152,7 +152,7 @@ impl Stage {
                 format!("{:.1}×", longest_ms.max(1) as f64 / median_ms.max(1) as f64)
             });
         let figures = [
-            ("tasks", Some(tasks).filter(|_| self.tasks > 0)),
+            ("tasks", (self.tasks > 0).then_some(tasks)),
             ("rows in", self.rows_read.map(thousands)),
             ("fetched", self.fetched_bytes.map(size)),
             ("requests", self.requests.map(thousands)),

@@ -22,6 +22,7 @@ use rustix::io::{Errno, ioctl_fionread, retry_on_intr};
 use rustix::process::{Pid, WaitOptions, wait};
 use serde::{Deserialize, Serialize};
 use vivat_engine::disk::{is_of_the_machine, remove_tree};
+use vivat_shared::binary;
 
 use super::frames::{self, BROKEN, DATA, DONE, FAILED, FILE, LAST, LEFT, MODE, REPORT};
 use super::wire::{CommandSpec, DESCRIPTORS, Report, not_started};
@@ -96,7 +97,7 @@ pub(crate) fn become_launcher(
 impl Launcher {
     fn serve(&mut self, folders: &[Folder]) -> io::Result<()> {
         frames::read(&mut self.source, &mut self.piece)?;
-        let launch: Launch = postcard::from_bytes(&self.piece).map_err(io::Error::other)?;
+        let launch: Launch = binary::decode(&self.piece).map_err(io::Error::other)?;
         self.receive(&launch)?;
         let report = self.run(&launch)?;
         // A command that found the disk full may have failed, or left a result that is cut short.
@@ -112,10 +113,7 @@ impl Launcher {
                     format!("left a result that is refused ({error})").into(),
                 ),
             },
-            report => (
-                REPORT,
-                postcard::to_stdvec(&report).map_err(io::Error::other)?,
-            ),
+            report => (REPORT, postcard::to_vec(&report).map_err(io::Error::other)?),
         };
         if let Some(path) = folders.iter().find_map(|folder| left_file(folder, &launch)) {
             frames::write(&mut self.out, LEFT, path.as_os_str().as_bytes())?;

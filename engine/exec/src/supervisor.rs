@@ -58,7 +58,6 @@ const NICENESS: i32 = -10;
 
 /// Handles requests until a command does not succeed, or the worker closes the socket. They arrive
 /// on standard input, which is that socket.
-#[must_use]
 pub fn supervise() -> ExitCode {
     match handle_requests() {
         Ok(()) => ExitCode::SUCCESS,

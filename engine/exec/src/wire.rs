@@ -16,6 +16,7 @@ use rustix::net::{
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use vivat_shared::binary;
 use vivat_shared::commands::MissingPart;
 
 use super::confinement::Confinement;
@@ -176,7 +177,7 @@ pub(super) fn send_report(mut socket: &UnixStream, report: &Report) -> io::Resul
 pub(super) fn report_in(bytes: &[u8]) -> Option<Report> {
     let (length, rest) = bytes.split_first_chunk::<LENGTH_BYTES>()?;
     let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
-    postcard::from_bytes(rest.get(..length)?).ok()
+    binary::decode(rest.get(..length)?).ok()
 }
 
 /// Says, after a report, that the supervisor waits for another request.
@@ -191,7 +192,7 @@ pub(super) fn is_ready(bytes: &[u8]) -> bool {
 }
 
 fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {
-    let body = postcard::to_stdvec(message).map_err(io::Error::other)?;
+    let body = postcard::to_vec(message).map_err(io::Error::other)?;
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
     if body.len() > MESSAGE_BYTES_MAX {
         return Err(io::Error::other(format!(
@@ -214,7 +215,7 @@ fn receive<T: DeserializeOwned>(
     }
     let mut body = vec![0; length];
     socket.read_exact(&mut body)?;
-    postcard::from_bytes(&body).map_err(io::Error::other)
+    binary::decode(&body).map_err(io::Error::other)
 }
 
 pub(super) fn not_started(error: &io::Error) -> Report {

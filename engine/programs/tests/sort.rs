@@ -311,7 +311,7 @@ fn parts_of_a_sort_are_even_and_its_input_and_output_add_up_to_the_same() {
 fn frequent_key_is_spread_over_parts_only_on_request_and_keeps_its_order() {
     let mut text = Vec::new();
     generate::tera(400_000, 9, &mut text).unwrap();
-    for record in text.chunks_exact_mut(100).step_by(2) {
+    for record in text.as_chunks_mut::<100>().0.iter_mut().step_by(2) {
         record[..10].copy_from_slice(b"HALF OF IT");
     }
     let mut job = Job::new(&[&text], InputFormat::Fixed(100));

@@ -12,7 +12,7 @@ use crate::scalar::{Numeral, is_ambiguous, time_key, whole};
 /// How many records are inspected to find the delimiter.
 const SAMPLED_MAX: usize = 64;
 /// The delimiters that are recognized if the user names none.
-const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const DELIMITERS: [u8; 4] = *b",;\t|";
 
 /// How a table is written. Plans store it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -132,7 +132,7 @@ fn order_group<'k>(group: &mut [Item], key: &impl Fn(u32) -> &'k [u8], depth: us
 /// Returns how many bytes both have in common at their start.
 #[inline]
 fn common_bytes(a: &[u8], b: &[u8]) -> usize {
-    let blocks = a.chunks_exact(8).zip(b.chunks_exact(8));
+    let blocks = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
     let whole = 8 * blocks.take_while(|(a, b)| a == b).count();
     let tail = a[whole..].iter().zip(&b[whole..]);
     whole + tail.take_while(|(a, b)| a == b).count()

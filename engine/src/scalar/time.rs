@@ -128,7 +128,7 @@ impl Moment {
 
     fn counted(text: &[u8]) -> Option<Self> {
         let number = Numeral::parse(text).filter(|it| it.exponent.is_none())?;
-        let digits = Some(number.whole.len()).filter(|_| text[0].is_ascii_digit())?;
+        let digits = text[0].is_ascii_digit().then_some(number.whole.len())?;
         let compact = || {
             let mut rest = Cursor(text);
             let date = (

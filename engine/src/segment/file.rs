@@ -39,7 +39,9 @@ impl SegmentFile {
             .map_err(SegmentError::from_io)?;
         check_tail(&tail, index_offset, partitions)?;
         let index = tail[..index_bytes]
-            .chunks_exact(INDEX_ENTRY_BYTES)
+            .as_chunks::<INDEX_ENTRY_BYTES>()
+            .0
+            .iter()
             .map(|entry| decode_entry(entry, index_offset))
             .collect::<Result<_, _>>()?;
         Ok(Self {

@@ -253,7 +253,7 @@ impl Clients {
 
 pub(super) fn install_cryptography() {
     // An error means that a provider is installed already. It is always the same one.
-    let _taken = rustls::crypto::ring::default_provider().install_default();
+    let _taken = vivat_identity::cryptography().install_default();
 }
 
 #[cfg(test)]

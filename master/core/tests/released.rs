@@ -14,6 +14,7 @@ use std::path::Path;
 
 use vivat_core::State;
 use vivat_core::command::encoding;
+use vivat_shared::binary;
 
 use crate::{script, scripts};
 
@@ -31,12 +32,12 @@ fn record(folder: &Path) {
     };
     let logs: Vec<Log> = scripts::scripts().iter().map(|path| log(path)).collect();
     fs::create_dir(folder).unwrap();
-    fs::write(folder.join("logs.bin"), postcard::to_stdvec(&logs).unwrap()).unwrap();
+    fs::write(folder.join("logs.bin"), postcard::to_vec(&logs).unwrap()).unwrap();
 }
 
 fn replay(folder: &Path) {
     let release = folder.file_name().unwrap().to_string_lossy();
-    let logs: Vec<Log> = postcard::from_bytes(&fs::read(folder.join("logs.bin")).unwrap()).unwrap();
+    let logs: Vec<Log> = binary::decode(&fs::read(folder.join("logs.bin")).unwrap()).unwrap();
     assert!(logs.len() > 30, "{release}: {} logs", logs.len());
     for (name, entries, chained, whole) in logs {
         let mut state = State::new();

@@ -36,7 +36,7 @@ impl Zone {
     /// Writes a time in this zone, by default as RFC 3339 has it.
     pub(super) fn format(&self, time_ms: u64, format: Option<&str>) -> Result<String, jiff::Error> {
         let time = Timestamp::from_millisecond(i64::try_from(time_ms).unwrap_or(i64::MAX))?
-            .to_zoned(self.0.clone());
+            .to_zoned_datetime(self.0.clone());
         let default = if self.0.iana_name() == Some("UTC") {
             "%FT%TZ"
         } else {

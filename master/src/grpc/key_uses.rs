@@ -98,7 +98,7 @@ mod tests {
         let used: Uses = keys.map(|key| (who.clone(), key)).collect();
         assert_eq!(used.len(), USES_MAX);
         let command = Command::from(AdmissionCommand::NoteKeys { used });
-        let bytes = postcard::to_allocvec(&command).unwrap().len();
+        let bytes = postcard::to_vec(&command).unwrap().len();
         assert!(bytes < ENTRY_BYTES_MAX * 9 / 10, "{bytes}");
     }
 }

@@ -318,7 +318,7 @@ mod tests {
         let runs = cut(&Caller::Local, commands.clone()).unwrap();
         assert!(runs.len() > 1);
         for (run, bytes) in &runs {
-            let encoded = postcard::to_allocvec(run).unwrap().len();
+            let encoded = postcard::to_vec(run).unwrap().len();
             assert!(*bytes <= COMMANDS_BYTES_MAX && encoded <= ENTRY_BYTES_MAX);
         }
         let joined: Vec<Command> = runs.into_iter().flat_map(|(run, _)| run).collect();

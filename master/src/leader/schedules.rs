@@ -39,6 +39,7 @@ use vivat_core::blocked_runs::Waits;
 use vivat_core::command::{Command, FilledJob, Reply, ScheduleCommand};
 use vivat_core::schedules::{ClusterTime, Syntax, next_command};
 use vivat_core::state::Schedule;
+use vivat_shared::binary;
 use vivat_shared::limits::{JOB_SPEC_BYTES_MAX, SUBMISSION_BYTES_MAX};
 use vivat_shared::schedule::{ScheduleSpec, Trigger};
 
@@ -180,7 +181,7 @@ impl Template {
                 })
             })
             .map_err(|error| error.to_string())?;
-        let bytes = postcard::experimental::serialized_size(&filled).unwrap_or(usize::MAX);
+        let bytes = binary::size(&filled);
         if bytes > JOB_SPEC_BYTES_MAX + SUBMISSION_BYTES_MAX {
             return Err(format!("the job has more than {JOB_SPEC_BYTES_MAX} bytes"));
         }

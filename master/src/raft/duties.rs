@@ -196,7 +196,7 @@ pub async fn compare_hashes(inner: Arc<Inner>) {
             .flatten()
             .filter_map(|answer| {
                 let (cluster, node_id) = answer.membership?;
-                Some((node_id, answer.raft?)).filter(|_| cluster == cluster_id)
+                (cluster == cluster_id).then_some((node_id, answer.raft?))
             })
             .collect();
         following::look(&inner, &masters, &mut told);

@@ -129,8 +129,11 @@ mod tests {
     #[test]
     fn payload_survives_postcard_at_one_byte_a_byte() {
         let payload = Payload(Bytes::from(vec![7; 1000]));
-        let bytes = postcard::to_stdvec(&payload).unwrap();
+        let bytes = postcard::to_vec(&payload).unwrap();
         assert_eq!(bytes.len(), 1002);
-        assert_eq!(postcard::from_bytes::<Payload>(&bytes).unwrap(), payload);
+        assert_eq!(
+            vivat_shared::binary::decode::<Payload>(&bytes).unwrap(),
+            payload
+        );
     }
 }

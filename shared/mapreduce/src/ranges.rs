@@ -76,7 +76,7 @@ impl<'b> Ranges<'b> {
         let ranges = Self::open(bytes).ok_or_else(fail)?;
         let mut start = 0;
         let mut before: Option<&[u8]> = None;
-        for (index, head) in ranges.heads.chunks_exact(HEAD_BYTES).enumerate() {
+        for (index, head) in ranges.heads.as_chunks::<HEAD_BYTES>().0.iter().enumerate() {
             let end = ranges.end(index);
             let key = ranges.keys.get(start..end).ok_or_else(fail)?;
             if head[..8] != prefix(key).to_be_bytes() || before.is_some_and(|before| before > key) {

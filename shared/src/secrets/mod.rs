@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::binary;
 use crate::identity::Name;
 use crate::job::{JobSpec, SpecError};
 use crate::limits::NAME_BYTES_MAX;
@@ -132,8 +133,7 @@ impl Announcement {
     pub fn remove_excess(&mut self) -> Vec<String> {
         let (mut room, mut removed) = (ANNOUNCEMENT_BYTES_MAX, Vec::new());
         self.0.retain(|name, owners| {
-            let bytes = postcard::experimental::serialized_size(&(name, &*owners));
-            let left = bytes.ok().and_then(|bytes| room.checked_sub(bytes));
+            let left = room.checked_sub(binary::size(&(name, &*owners)));
             match left {
                 Some(left) => room = left,
                 None => removed.push(name.clone()),

@@ -274,7 +274,9 @@ impl<'p> Tracer<'p> {
                 return true;
             }
             ("named_struct", pairs, Some(name)) => pairs
-                .chunks_exact(2)
+                .as_chunks::<2>()
+                .0
+                .iter()
                 .find(|pair| name_of(&pair[0]).as_ref() == Some(name))
                 .map(|pair| &pair[1]),
             ("struct", members, Some(name)) => name

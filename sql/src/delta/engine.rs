@@ -18,7 +18,7 @@ use delta_kernel::schema::{SchemaRef, StructType};
 use delta_kernel::{
     Engine, EngineData, EvaluationHandler, FileDataReadResultIterator, FileMeta, FileSize,
     FilteredEngineData, JsonHandler, KernelError, KernelResult, KernelResultIterator,
-    KernelResultIteratorStatic, ParquetFooter, ParquetHandler, PredicateRef, StorageHandler,
+    ParquetFooter, ParquetHandler, PredicateRef, StorageHandler,
 };
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ParquetRecordBatchReaderBuilder};
@@ -154,7 +154,7 @@ impl JsonHandler for LogFiles {
     fn write_json_file(
         &self,
         url: &Url,
-        rows: KernelResultIterator<'_, FilteredEngineData>,
+        rows: Box<dyn KernelResultIterator<FilteredEngineData> + '_>,
         overwrite: bool,
     ) -> KernelResult<FileSize> {
         self.put(url, arrow_utils::to_json_bytes(rows)?, overwrite)
@@ -174,7 +174,7 @@ impl ParquetHandler for LogFiles {
     fn write_parquet_file(
         &self,
         url: Url,
-        data: KernelResultIteratorStatic<Box<dyn EngineData>>,
+        data: Box<dyn KernelResultIterator<Box<dyn EngineData>>>,
     ) -> KernelResult<FileSize> {
         let mut batches = data.map(|data| record_batch(data?));
         let first = batches

@@ -4,6 +4,7 @@
 //! networks hold for every byte.
 
 mod engine;
+mod errors;
 mod properties;
 pub(crate) mod read;
 pub(crate) mod write;

@@ -13,6 +13,8 @@ use delta_kernel::{KernelError, KernelResult, Snapshot, SnapshotRef};
 use serde_json::json;
 use vivat_shared::shown::shown;
 
+use crate::delta::errors::kernel_error;
+
 pub(super) const APPEND_ONLY: Property = Property::new("delta.appendOnly", Kind::Flag);
 pub(super) const CHANGE_FEED: Property = Property::new("delta.enableChangeDataFeed", Kind::Flag);
 pub(super) const ROW_TRACKING: Property = Property::new("delta.enableRowTracking", Kind::Flag);
@@ -142,8 +144,11 @@ pub(super) fn reconfigure(
     protocol: Protocol,
 ) -> KernelResult<SnapshotRef> {
     let root = snapshot.table_root().clone();
-    let table = TableConfiguration::try_new(metadata, protocol, root, snapshot.version())?;
-    Snapshot::new(snapshot.log_segment().clone(), table).map(Arc::new)
+    let table = TableConfiguration::try_new(metadata, protocol, root, snapshot.version())
+        .map_err(kernel_error)?;
+    Snapshot::new(snapshot.log_segment().clone(), table)
+        .map(Arc::new)
+        .map_err(kernel_error)
 }
 
 fn interval_text(span_us: i64) -> String {

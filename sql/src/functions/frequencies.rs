@@ -17,6 +17,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, ColumnarValue, Signature, Volatility,
 };
+use vivat_shared::binary;
 
 /// A guess at what the map and the allocator need for a value, beside its bytes.
 const ENTRY_BYTES: usize = 72;
@@ -207,13 +208,13 @@ impl Accumulator for Frequencies {
             .into_iter()
             .map(|(key, count)| (&**key, count.rows))
             .collect();
-        let encoded = postcard::to_extend(&pairs, Vec::new()).map_err(external)?;
+        let encoded = postcard::to_vec(&pairs).map_err(external)?;
         Ok(vec![ScalarValue::LargeBinary(Some(encoded))])
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
         for encoded in states[0].as_binary::<i64>().iter().flatten() {
-            let pairs: Vec<(&[u8], u64)> = postcard::from_bytes(encoded).map_err(external)?;
+            let pairs: Vec<(&[u8], u64)> = binary::decode(encoded).map_err(external)?;
             for (key, rows) in pairs {
                 self.count(key, rows);
             }
@@ -236,6 +237,6 @@ impl Accumulator for Frequencies {
     }
 }
 
-fn external(error: postcard::Error) -> DataFusionError {
+fn external(error: impl std::error::Error + Send + Sync + 'static) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }

@@ -7,6 +7,7 @@
 use std::io;
 
 use serde::{Deserialize, Serialize};
+use vivat_shared::binary;
 
 use super::folders::FolderValues;
 use super::forms::{Form, Forms};
@@ -40,7 +41,7 @@ impl Remembered {
 
     pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
         let stored = (FORMAT_VERSION, self, &self.forms);
-        let bytes = postcard::to_stdvec(&stored).map_err(io::Error::other)?;
+        let bytes = postcard::to_vec(&stored).map_err(io::Error::other)?;
         zstd::bulk::compress(&bytes, 3)
     }
 
@@ -48,11 +49,11 @@ impl Remembered {
     pub(super) fn decode(packed: &[u8]) -> Option<Self> {
         let bytes = zstd::decode_all(packed).ok()?;
         let ((version, mut remembered), rest): ((u32, Self), _) =
-            postcard::take_from_bytes(&bytes).ok()?;
+            binary::decode_prefix(&bytes).ok()?;
         remembered.forms = if rest.is_empty() {
             remembered.forms_of_types()
         } else {
-            postcard::from_bytes(rest).ok()?
+            binary::decode(rest).ok()?
         };
         (version == FORMAT_VERSION).then_some(remembered)
     }

@@ -82,7 +82,7 @@ impl Stages {
 }
 
 fn hash(value: &impl serde::Serialize) -> Option<u64> {
-    postcard::to_stdvec(value).ok().map(|bytes| xxh3_64(&bytes))
+    postcard::to_vec(value).ok().map(|bytes| xxh3_64(&bytes))
 }
 
 /// Hashes of what a plan was made from.

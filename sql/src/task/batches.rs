@@ -20,6 +20,7 @@ use vivat_engine::{
     WholeFile, WholeInput,
 };
 use vivat_exec::{BatchReader, ReadBatches};
+use vivat_shared::binary;
 use vivat_shared::reading::Reading;
 
 use crate::errors::failed;
@@ -137,7 +138,7 @@ fn plan(mut task: PlanTask<'_>, keeps_going: bool) -> Result<TableFacts, EngineE
 
 fn facts(inspected: &InspectedInput, setting: StageSetting<'_>) -> Result<TableFacts, EngineError> {
     let planned = inspected.planned()?;
-    let plan = postcard::to_stdvec(&(&planned, planned.samples())).map_err(internal)?;
+    let plan = postcard::to_vec(&(&planned, planned.samples())).map_err(internal)?;
     let table = table(&plan, setting)?;
     let columns = table
         .columns()
@@ -154,9 +155,9 @@ fn facts(inspected: &InspectedInput, setting: StageSetting<'_>) -> Result<TableF
 }
 
 fn table(plan: &[u8], setting: StageSetting<'_>) -> Result<Table, EngineError> {
-    let (mut planned, rest) = postcard::take_from_bytes::<PlannedTable>(plan).map_err(internal)?;
+    let (mut planned, rest) = binary::decode_prefix::<PlannedTable>(plan).map_err(internal)?;
     // A plan of release 0.3.0 has no samples.
-    planned.set_samples(postcard::from_bytes(rest).unwrap_or_default());
+    planned.set_samples(binary::decode(rest).unwrap_or_default());
     Table::new(planned, settings(setting)?, Extra::None, Arc::new(|_| 1)).map_err(internal)
 }
 

@@ -420,7 +420,7 @@ impl Cluster {
 
     /// Starts a worker that plans count, but that is outside its hours and takes no task.
     pub fn add_absent_worker(&mut self, slots: usize) {
-        let now = jiff::Zoned::now();
+        let now = jiff::ZonedDateTime::now();
         let at = |hours: i64| (&now + jiff::SignedDuration::from_hours(hours)).strftime("%H:%M");
         let mut setup = self.setup.clone();
         setup.shape.slots = slots;

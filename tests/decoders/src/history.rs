@@ -11,6 +11,7 @@ use vivat_shared::attempt::{
     AttemptFailure, ClosedBroadcast, FetchFailure, InputFile, InputOrigin, MapDigest, Outcome,
     PartOutput, PlanChunk, SplitRange,
 };
+use vivat_shared::binary;
 use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::dataset::{
     BlockSummary, DatasetFile, DatasetSpec, ReplicatedBlock, Shape, output_block,
@@ -37,7 +38,7 @@ pub const HISTORY: Target = Target {
 };
 
 fn history(bytes: &[u8]) {
-    let Ok(proposals) = postcard::from_bytes::<Vec<Proposal>>(bytes) else {
+    let Ok(proposals) = binary::decode::<Vec<Proposal>>(bytes) else {
         return;
     };
     let mut state = State::new();
@@ -60,7 +61,7 @@ fn history(bytes: &[u8]) {
 
 fn histories() -> Vec<Vec<u8>> {
     let life = values_of_proposals();
-    let encode = |proposals: &[Proposal]| postcard::to_stdvec(proposals).expect("plain data");
+    let encode = |proposals: &[Proposal]| postcard::to_vec(proposals).expect("plain data");
     [4, 7, 9, 12, 19, 27, life.len()]
         .map(|length| encode(&life[..length.min(life.len())]))
         .to_vec()

@@ -32,14 +32,14 @@ fn of(format: Format, body: &[u8]) -> Vec<u8> {
 }
 
 fn plain(format: Format, body: &impl Serialize) -> Vec<u8> {
-    of(format, &postcard::to_stdvec(body).expect("plain data"))
+    of(format, &postcard::to_vec(body).expect("plain data"))
 }
 
 /// This crate cannot name the types of these formats. It uses tuples of their fields
 /// instead, which postcard encodes in the same way.
 fn values() -> Vec<Vec<u8>> {
     let proposal = &history::values_of_proposals()[2];
-    let payload = postcard::to_stdvec(proposal).expect("plain data");
+    let payload = postcard::to_vec(proposal).expect("plain data");
     let vote = ((7_u64, Some(2_u64)), true);
     let log_id = (7_u64, 300_u64);
     let node = (2_u32, "h:7401");

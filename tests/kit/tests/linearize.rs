@@ -1,8 +1,6 @@
 //! The checker accepts histories that a sequential object can produce, and refuses all
 //! others.
 
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
 use vivat_testkit::dice::Dice;
 use vivat_testkit::linearize::{
     History, JobAnswer, JobOp, JobQueue, Model, NotProven, Recorder, Register, RegisterAnswer,

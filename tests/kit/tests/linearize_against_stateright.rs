@@ -3,8 +3,6 @@
 //! The two implementations share nothing but the definition. That of stateright takes
 //! events in order and has no limit; ours takes intervals.
 
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
 use stateright::semantics::register::{Register as TheirRegister, RegisterOp as Op, RegisterRet};
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester};
 use vivat_testkit::dice::Dice;

@@ -2,8 +2,6 @@
 //!
 //! If FUSE cannot be mounted, the tests print that they are skipped.
 
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};

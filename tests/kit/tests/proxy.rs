@@ -1,7 +1,5 @@
 //! Each rule affects connections as documented, and its evidence counts what it did.
 
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::num::NonZeroU64;

@@ -1,8 +1,6 @@
 //! Runs the seeds of a CI run in one test, in parallel on all cores. The test also
 //! checks which faults occurred.
 
-#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Mutex;

@@ -1,11 +1,6 @@
 //! Runs the seeds of a test run in parallel on all cores, each in its own process. The
 //! test also checks which faults occurred.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test that cannot run its program has failed"
-)]
-
 use std::io::Read;
 use std::ops::Range;
 use std::process::{Child, Command, Stdio};

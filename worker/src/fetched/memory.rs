@@ -52,7 +52,7 @@ impl Share {
             && self
                 .pool
                 .left_bytes
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, enough)
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, enough)
                 .is_ok();
         if taken {
             self.taken_bytes.fetch_add(bytes, Ordering::Relaxed);

@@ -64,7 +64,7 @@ fn hash_file(hash: &mut Xxh3, file: &InputFile) -> Option<()> {
     if matches!(&file.origin, InputOrigin::Remote { version } if version.is_empty()) {
         return None;
     }
-    hash.update(&postcard::to_stdvec(&(&file.path, file.bytes, &file.origin)).ok()?);
+    hash.update(&postcard::to_vec(&(&file.path, file.bytes, &file.origin)).ok()?);
     // The version of a downloaded file may stay the same while its bytes change.
     if let Some(crc32c) = file.sample.filter(|_| file.origin.is_remote()) {
         hash.update(&crc32c.to_le_bytes());

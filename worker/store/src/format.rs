@@ -150,7 +150,7 @@ pub(crate) fn decode_table(footer: &Footer, found: &[u8]) -> Result<Vec<u32>, Da
     if crc32c::crc32c(found) != footer.table_crc32c {
         return Err(Damage::Table);
     }
-    let sums = found.chunks_exact(4).map(|sum| u32_at(sum, 0));
+    let sums = found.as_chunks::<4>().0.iter().map(|sum| u32_at(sum, 0));
     Ok(sums.collect())
 }
 

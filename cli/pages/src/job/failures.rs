@@ -1,6 +1,6 @@
 //! What went wrong in a job: its failure, the logs of its attempts, and its failed inputs.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vivat_shared::logs::LogEntry;
 use vivat_shared::shown::{shown_lines, thousands};
 use vivat_shared::timeline::AttemptEnd;
@@ -16,7 +16,7 @@ const FAILURES_MAX: usize = 20;
 /// Maximum number of links to logs.
 const LINKS_MAX: usize = 100;
 
-pub fn failure(error: &JobError<'_>) -> Markup {
+pub fn failure(error: &JobError<'_>) -> Html {
     html! {
         section.failure aria-label="Failure" {
             p { (text(&error.text)) }
@@ -28,7 +28,7 @@ pub fn failure(error: &JobError<'_>) -> Markup {
     }
 }
 
-pub fn logs(facts: &Facts) -> Markup {
+pub fn logs(facts: &Facts) -> Html {
     let is_failure = |entry: &&LogEntry| entry.end != AttemptEnd::Accepted;
     let failures: Vec<&LogEntry> = facts.logs.iter().filter(is_failure).collect();
     html! {
@@ -61,7 +61,7 @@ pub fn logs(facts: &Facts) -> Markup {
     }
 }
 
-pub fn left_out(facts: &Facts) -> Markup {
+pub fn left_out(facts: &Facts) -> Html {
     html! {
         @if let Some(summary) = failed_inputs::summary(&facts.job) {
             section.warning aria-label="Failed inputs" {

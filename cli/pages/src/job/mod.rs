@@ -8,7 +8,7 @@ mod tasks;
 
 use std::sync::Arc;
 
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use vivat_client::{Explanation, NodeView};
 use vivat_shared::activity::JobSummary;
@@ -168,7 +168,7 @@ fn json(facts: &Facts) -> Value {
 }
 
 /// Returns the content that the page and the report file share.
-pub fn body(facts: &Facts, address: Option<&Address>) -> Markup {
+pub fn body(facts: &Facts, address: Option<&Address>) -> Html {
     let job = &facts.job;
     let shown = Job::new(job, &facts.names);
     html! {
@@ -187,7 +187,7 @@ pub fn body(facts: &Facts, address: Option<&Address>) -> Markup {
         h2 { "Timeline" }
         (covered(facts))
         @if facts.summary.attempts > 0 {
-            div.timeline { (PreEscaped(&facts.drawing)) }
+            div.timeline { (Html::from_already_escaped(facts.drawing.clone())) }
         }
         @if facts.is_served {
             p { a href={ "/jobs/" (job.job_id) "/replay" } { "Replay: what ran where, and when" } }
@@ -203,7 +203,7 @@ pub fn body(facts: &Facts, address: Option<&Address>) -> Markup {
 }
 
 /// Describes the timeline in words, because screen readers cannot read the drawing.
-fn covered(facts: &Facts) -> Markup {
+fn covered(facts: &Facts) -> Html {
     let (job, summary) = (&facts.job, &facts.summary);
     let (known, all) = (u64::from(summary.attempts), job.attempts.started);
     let workers = summary.workers.len() as u64;
@@ -230,7 +230,7 @@ fn covered(facts: &Facts) -> Markup {
     }
 }
 
-fn headline(job: &JobView, is_served: bool) -> Markup {
+fn headline(job: &JobView, is_served: bool) -> Html {
     html! {
         p.quiet {
             "Submitted " (format::clock(job.submitted_at_ms))
@@ -251,7 +251,7 @@ fn headline(job: &JobView, is_served: bool) -> Markup {
     }
 }
 
-fn progress(facts: &Facts, shown: &Job<'_>) -> Markup {
+fn progress(facts: &Facts, shown: &Job<'_>) -> Html {
     let job = &facts.job;
     html! {
         dl {
@@ -283,7 +283,7 @@ fn progress(facts: &Facts, shown: &Job<'_>) -> Markup {
     }
 }
 
-fn waiting(why: &Explanation, names: &WorkerNames) -> Markup {
+fn waiting(why: &Explanation, names: &WorkerNames) -> Html {
     html! {
         section.warning aria-label="Why it waits" {
             p { "It waits: " strong { (why.reason) } }
@@ -293,7 +293,7 @@ fn waiting(why: &Explanation, names: &WorkerNames) -> Markup {
     }
 }
 
-fn submitted(facts: &Facts) -> Markup {
+fn submitted(facts: &Facts) -> Html {
     let job = &facts.job;
     html! {
         h2 { "What was submitted" }
@@ -331,12 +331,12 @@ fn submitted(facts: &Facts) -> Markup {
 }
 
 /// Returns the name of a worker and its id.
-pub fn worker(worker: WorkerId, names: &WorkerNames) -> Markup {
+pub fn worker(worker: WorkerId, names: &WorkerNames) -> Html {
     html! { (text(&worker_names::label(worker, names))) }
 }
 
 /// Shows the sizes of the partitions: what the maps wrote for each, or the parts of the result.
-fn partitions(facts: &Facts) -> Markup {
+fn partitions(facts: &Facts) -> Html {
     let written = facts.summary.partition_bytes.iter().enumerate();
     let mut parts: Vec<(String, u64)> = written
         .map(|(place, bytes)| (format!("reduce-{place}"), *bytes))
@@ -371,14 +371,14 @@ fn partitions(facts: &Facts) -> Markup {
     }
 }
 
-fn rounds(job: &JobView) -> Markup {
+fn rounds(job: &JobView) -> Html {
     let rounds = other_rounds(job);
     let has_metrics = rounds.iter().any(|round| !round.metrics.is_empty());
     html! {
         @if has_metrics {
             h2 { "Rounds" }
             div.wide tabindex="0" role="region" aria-label="Metrics by round" {
-                (PreEscaped(curve::svg(&job.job_id.to_string(), &rounds, false)))
+                (Html::from_already_escaped(curve::svg(&job.job_id.to_string(), &rounds, false)))
             }
             @if let Some(last) = rounds.iter().rfind(|round| !round.metrics.is_empty()) {
                 p {
@@ -392,7 +392,7 @@ fn rounds(job: &JobView) -> Markup {
     }
 }
 
-fn counters(job: &JobView) -> Markup {
+fn counters(job: &JobView) -> Html {
     let rows = html! {
         @for (name, sum) in settled(&job.counters) {
             tr { th scope="row" { (text(&name)) } td.number { (counter(&name, sum)) } }

@@ -3,7 +3,7 @@
 //! Each stage is a row, below all that it reads. Beside the rows, a line leads from each stage
 //! to those that read it, as in a graph of commits. That fits a narrow page for any query.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vivat_shared::view::JobView;
 use vivat_view::stages::{Stage, StageState};
 
@@ -17,7 +17,7 @@ const WIDTH_MAX: usize = 84;
 const DOT: usize = 27;
 
 /// Shows a graph for each plan.
-pub fn graphs(job: &JobView, stages: &[Stage]) -> Markup {
+pub fn graphs(job: &JobView, stages: &[Stage]) -> Html {
     html! {
         @if !stages.is_empty() {
             h2 { "Stages" }
@@ -74,7 +74,7 @@ fn lay_out(reads: &[&[u64]]) -> Vec<Lines> {
     rows
 }
 
-fn graph(job: &JobView, plan: &[Stage]) -> Markup {
+fn graph(job: &JobView, plan: &[Stage]) -> Html {
     let reads: Vec<&[u64]> = plan.iter().map(|stage| stage.reads.as_slice()).collect();
     let rows = lay_out(&reads);
     let last_lane = rows.iter().map(|lines| lines.own).max().unwrap_or(0);
@@ -99,7 +99,7 @@ fn graph(job: &JobView, plan: &[Stage]) -> Markup {
     }
 }
 
-fn card(job: &JobView, stage: &Stage) -> Markup {
+fn card(job: &JobView, stage: &Stage) -> Html {
     let reads: Vec<String> = stage.reads.iter().map(u64::to_string).collect();
     html! {
         div.card {

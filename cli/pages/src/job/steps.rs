@@ -1,6 +1,6 @@
 //! A job's steps: their queries and commands, their picture, and the quartiles of their durations.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vivat_shared::activity::{Durations, JobSummary};
 use vivat_shared::details::waiting_reduces;
 use vivat_shared::job::{JobSpec, StepInput};
@@ -25,7 +25,7 @@ const COLUMNS: [&str; 7] = [
 ];
 
 /// Shows the query or command of each step, as it was typed.
-pub fn statement(job: &JobView) -> Markup {
+pub fn statement(job: &JobView) -> Html {
     html! {
         @if !job.statement.is_empty() {
             pre.lines tabindex="0" role="group" aria-label="Query or command" {
@@ -36,7 +36,7 @@ pub fn statement(job: &JobView) -> Markup {
 }
 
 /// Shows the way from the input through the steps to the output.
-pub fn picture(job: &JobView, spec: Option<&JobSpec>) -> Markup {
+pub fn picture(job: &JobView, spec: Option<&JobSpec>) -> Html {
     html! {
         ol.steps aria-label="Steps" {
             li.card { strong { "Input" } p.quiet { (ByteSize(job.input_bytes)) } }
@@ -54,7 +54,7 @@ pub fn picture(job: &JobView, spec: Option<&JobSpec>) -> Markup {
     }
 }
 
-fn step(job: &JobView, spec: Option<&JobSpec>, number: u16, program: &str) -> Markup {
+fn step(job: &JobView, spec: Option<&JobSpec>, number: u16, program: &str) -> Html {
     let badge = match number.cmp(&job.step) {
         std::cmp::Ordering::Less => state(JobState::Succeeded.word()),
         std::cmp::Ordering::Equal => job_state(job),
@@ -96,7 +96,7 @@ fn reduces(job: &JobView, step: u16) -> &'static str {
     }
 }
 
-fn bar(name: &str, counts: TaskCounts, waiting: u32) -> Markup {
+fn bar(name: &str, counts: TaskCounts, waiting: u32) -> Html {
     let (done, all) = (
         thousands(counts.completed.into()),
         thousands(counts.total.into()),
@@ -113,7 +113,7 @@ fn bar(name: &str, counts: TaskCounts, waiting: u32) -> Markup {
 }
 
 /// Shows how long the accepted attempts of each step ran.
-pub fn durations(job: &JobView, summary: &JobSummary) -> Markup {
+pub fn durations(job: &JobView, summary: &JobSummary) -> Html {
     let name = |it: &Durations| match it.are_maps {
         true => "Maps",
         false => reduces(job, u16::try_from(it.step).unwrap_or(u16::MAX)),

@@ -1,6 +1,6 @@
 //! The table of a job's attempts. Its order and the part that is shown are in the address.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vivat_shared::ids::{AttemptId, TaskKind};
 use vivat_view::stages::Stage;
 use vivat_view::timeline::{Attempt, seconds};
@@ -25,7 +25,7 @@ const COLUMNS: [(&str, bool); 7] = [
 
 /// Shows the attempts, the slowest first unless the address says otherwise. A report has no
 /// address.
-pub fn attempts(facts: &Facts, stages: &[Stage], address: Option<&Address>) -> Markup {
+pub fn attempts(facts: &Facts, stages: &[Stage], address: Option<&Address>) -> Html {
     let shown = &facts.attempts;
     let order = address.and_then(|it| it.get("sort")).unwrap_or("ran");
     let ascends = address.is_some_and(|it| it.get("ascending").is_some());
@@ -79,7 +79,7 @@ pub fn attempts(facts: &Facts, stages: &[Stage], address: Option<&Address>) -> M
 }
 
 /// Names an attempt, with a link to its log. The task of a stage is a reduce only in its id.
-pub fn link(facts: &Facts, stages: &[Stage], attempt: AttemptId) -> Markup {
+pub fn link(facts: &Facts, stages: &[Stage], attempt: AttemptId) -> Html {
     let (job, task) = (&facts.job, attempt.task);
     let round = (task.round.step, task.round.round);
     let stage = stages
@@ -104,7 +104,7 @@ pub fn link(facts: &Facts, stages: &[Stage], attempt: AttemptId) -> Markup {
     }
 }
 
-fn row(facts: &Facts, stages: &[Stage], run: &Attempt) -> Markup {
+fn row(facts: &Facts, stages: &[Stage], run: &Attempt) -> Html {
     let page = facts.is_served.then(|| format!("/workers/{}", run.worker));
     html! {
         tr {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::io::Errno;
 use vivat_engine::{EngineError, Results, StorageUse};
 use vivat_mapreduce::{CounterSet, ProgramError};
+use vivat_shared::binary;
 
 use crate::child::{Child, Process};
 use crate::frames::{
@@ -101,7 +102,7 @@ impl<'t, 'r> Exchange<'t, 'r> {
         };
         let ended = child.read_log().and_then(|()| match kind {
             DONE => Ok(()),
-            REPORT => child.judge(&postcard::from_bytes(&bytes).map_err(|_| no_frame())?),
+            REPORT => child.judge(&binary::decode(&bytes).map_err(|_| no_frame())?),
             _ => Err(child.failed(&String::from_utf8_lossy(&bytes))),
         });
         Ok((ended, child.detach().filter(|_| !answer.is_last)))

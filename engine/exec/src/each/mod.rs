@@ -217,7 +217,7 @@ impl Each {
             has_out: words.iter().any(|word| uses_out(word)),
             path,
         };
-        postcard::to_stdvec(&launch).map_err(|error| ProgramError::new(error.to_string()))
+        postcard::to_vec(&launch).map_err(|error| ProgramError::new(error.to_string()))
     }
 }
 

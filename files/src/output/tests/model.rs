@@ -236,7 +236,8 @@ impl World {
             Fault::Rival,
             Fault::LateFile,
         ];
-        let fault = Some(self.pick(&faults)).filter(|_| self.dice.chance(80));
+        let fault = self.pick(&faults);
+        let fault = self.dice.chance(80).then_some(fault);
         let steps = if self.place.backend == Backend::Objects {
             20
         } else {

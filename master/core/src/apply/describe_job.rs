@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use vivat_shared::binary;
 use vivat_shared::details::{Details, Scope};
 use vivat_shared::limits::SUBMISSION_BYTES_MAX;
 use vivat_shared::submission::Submission;
@@ -25,7 +26,7 @@ pub(super) fn apply(
     let owner = context.state.job(id).and_then(|job| job.owner.clone());
     context.check_owner(owner.as_ref(), id)?;
     let state = &mut *context.state;
-    let bytes = postcard::experimental::serialized_size(submission).unwrap_or(usize::MAX);
+    let bytes = binary::size(submission);
     let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
     let fits = bytes as usize <= SUBMISSION_BYTES_MAX
         && state.spec_bytes + u64::from(bytes) <= SPEC_BYTES_MAX;

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use vivat_shared::binary;
 use vivat_shared::caller::Caller;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{AttemptId, Epoch, WorkerEpoch, WorkerId};
@@ -96,7 +97,7 @@ fn check(context: &Context<'_>, info: &WorkerInfo) -> Result<(), Rejection> {
     if info.slots == 0 || info.slots > SLOTS_MAX {
         return limit(format!("1 to {SLOTS_MAX} slots of a worker"));
     }
-    let bytes = postcard::experimental::serialized_size(info).unwrap_or(usize::MAX);
+    let bytes = binary::size(info);
     if info.uid.is_empty() || bytes > WORKER_INFO_BYTES_MAX {
         return limit(format!(
             "a uid, and {WORKER_INFO_BYTES_MAX} bytes about a worker"

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use vivat_shared::binary;
 use vivat_shared::caller::Caller;
 use vivat_shared::details::KeyedRequest;
 use vivat_shared::identity::Name;
@@ -108,7 +109,7 @@ pub(super) fn create_to_fail(
     key: &str,
     spec: &JobSpec,
 ) -> Result<JobId, Rejection> {
-    let bytes = postcard::experimental::serialized_size(spec).unwrap_or(usize::MAX);
+    let bytes = binary::size(spec);
     let spec_bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
     check_room(context.state, spec_bytes)?;
     let job = new_job(context.state, context.owner(), key, spec, spec_bytes);
@@ -281,7 +282,7 @@ pub fn check_spec(key: &str, spec: &JobSpec, level: Level) -> Result<u32, SpecEr
                        paths that every worker sees are written file:///x";
         return fail("input", problem.to_owned());
     }
-    let bytes = postcard::experimental::serialized_size(spec).unwrap_or(usize::MAX);
+    let bytes = binary::size(spec);
     if bytes > JOB_SPEC_BYTES_MAX {
         return fail("input", format!("{JOB_SPEC_BYTES_MAX} bytes for the whole"));
     }

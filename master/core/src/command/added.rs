@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{MapDigest, Outcome, PlanFindings};
+use vivat_shared::binary;
 use vivat_shared::details::Details;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::plan::{samples, set_samples};
@@ -143,11 +144,9 @@ impl Command {
     /// Returns how many bytes it takes in an entry, at most.
     #[must_use]
     pub fn encoded_bytes(&self) -> usize {
-        let added = self.added().map(|added| POSITION_BYTES + bytes(&added));
-        added.fold(bytes(self), usize::saturating_add)
+        let added = self
+            .added()
+            .map(|added| POSITION_BYTES + binary::size(&added));
+        added.fold(binary::size(self), usize::saturating_add)
     }
-}
-
-fn bytes(value: &impl Serialize) -> usize {
-    postcard::experimental::serialized_size(value).unwrap_or(usize::MAX)
 }

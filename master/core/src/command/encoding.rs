@@ -11,6 +11,8 @@
 //! only knows level 0 refuses later ones. New commands, replies and events are appended to their
 //! enums and existing ones never change, so levels differ only in which of them may occur.
 
+use vivat_shared::binary;
+
 use super::added::Added;
 use super::{Command, Proposal};
 use crate::level::{Level, newer_is_needed};
@@ -30,7 +32,7 @@ pub enum ProposalError {
     },
     /// The bytes are not the encoding of a proposal.
     #[error("a proposal does not decode")]
-    Damaged(#[source] postcard::Error),
+    Damaged(#[source] binary::DecodeError),
 }
 
 /// Encodes a proposal for a cluster of the given level.
@@ -45,11 +47,12 @@ pub fn encode(proposal: &Proposal, level: Level) -> Vec<u8> {
         let commands = proposal.commands.iter().enumerate();
         let added = commands.flat_map(|(at, command)| command.added().map(move |it| (at, it)));
         let added = added.filter(|(_, added)| added.level() <= level);
-        postcard::to_extend(&(proposal, Vec::from_iter(added)), bytes)
+        postcard::to_extend(&(proposal, Vec::from_iter(added)), &mut bytes)
     } else {
-        postcard::to_extend(proposal, bytes)
+        postcard::to_extend(proposal, &mut bytes)
     };
-    encoded.expect("a proposal is plain data of known lengths, which postcard always encodes")
+    encoded.expect("a proposal is plain data of known lengths, which postcard always encodes");
+    bytes
 }
 
 /// Decodes what [`encode`] wrote, at any level that this program knows.
@@ -78,13 +81,13 @@ pub fn decode(bytes: &[u8]) -> Result<Proposal, ProposalError> {
     Ok(proposal)
 }
 
-fn decode_body(level: Level, body: &[u8]) -> Result<Proposal, postcard::Error> {
-    let (mut proposal, rest) = postcard::take_from_bytes::<Proposal>(body)?;
+fn decode_body(level: Level, body: &[u8]) -> Result<Proposal, binary::DecodeError> {
+    let (mut proposal, rest) = binary::decode_prefix::<Proposal>(body)?;
     if level >= Level::V0_3 {
-        for (at, added) in postcard::from_bytes::<Vec<(usize, Added)>>(rest)? {
+        for (at, added) in binary::decode::<Vec<(usize, Added)>>(rest)? {
             let command = proposal.commands.get_mut(at);
             let set = command.and_then(|command| command.set(added));
-            set.ok_or(postcard::Error::DeserializeBadEncoding)?;
+            set.ok_or(binary::DecodeError::Invalid)?;
         }
     }
     Ok(proposal)
@@ -164,7 +167,7 @@ mod tests {
     #[test]
     fn program_that_knows_the_first_level_alone_refuses_the_next() {
         let bytes = encode(&proposal(Vec::new()), Level(1));
-        assert!(postcard::from_bytes::<Proposal>(&bytes).is_err());
+        assert!(binary::decode::<Proposal>(&bytes).is_err());
     }
 
     #[test]

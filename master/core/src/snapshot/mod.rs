@@ -27,6 +27,7 @@ mod v10;
 mod v8;
 mod v9;
 
+use vivat_shared::binary;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::level::{Level, newer_is_needed};
@@ -74,7 +75,7 @@ pub enum SnapshotError {
     },
     /// The checksum is right, but the bytes don't decode to a state. This is a bug.
     #[error("snapshot does not decode")]
-    Body(#[source] postcard::Error),
+    Body(#[source] binary::DecodeError),
     /// The checksum is right, but there are bytes after the state. This is a bug.
     #[error("snapshot has {bytes} bytes after its end")]
     Trailing {
@@ -84,7 +85,7 @@ pub enum SnapshotError {
 }
 
 /// Decodes a body to the state and the bytes after it.
-type Decode = fn(&[u8]) -> Result<(State, &[u8]), postcard::Error>;
+type Decode = fn(&[u8]) -> Result<(State, &[u8]), binary::DecodeError>;
 
 impl State {
     /// Gives new datasets numbers above this one. Only a restore calls it, before there is a log.

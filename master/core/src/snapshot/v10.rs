@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::InputFile;
+use vivat_shared::binary;
 use vivat_shared::ids::{DatasetId, JobId, TaskId, WorkerId};
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::plan::{samples, set_samples};
@@ -166,8 +167,10 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
     if state.owner_limits != OwnerLimits::default() {
         added.push(Added::OwnerLimits(Cow::Borrowed(&state.owner_limits)));
     }
-    postcard::to_extend(&added, v9::encode_body(state, bytes))
-        .expect("the state is integers, strings, sequences of known length and enums")
+    let mut bytes = v9::encode_body(state, bytes);
+    postcard::to_extend(&added, &mut bytes)
+        .expect("the state is integers, strings, sequences of known length and enums");
+    bytes
 }
 
 /// Returns each distinct list of secrets once.
@@ -330,11 +333,11 @@ fn of_job(job: &Job) -> Vec<Added<'_>> {
 }
 
 /// Decodes a body to the state and the bytes after it.
-pub(super) fn decode(body: &[u8]) -> Result<(State, &[u8]), postcard::Error> {
+pub(super) fn decode(body: &[u8]) -> Result<(State, &[u8]), binary::DecodeError> {
     let (mut state, body) = v9::decode(body)?;
-    let (added, rest) = postcard::take_from_bytes::<Vec<Added<'_>>>(body)?;
+    let (added, rest) = binary::decode_prefix::<Vec<Added<'_>>>(body)?;
     for added in added {
-        set(&mut state, added).ok_or(postcard::Error::DeserializeBadEncoding)?;
+        set(&mut state, added).ok_or(binary::DecodeError::Invalid)?;
     }
     Ok((state, rest))
 }

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use vivat_shared::binary;
 use vivat_shared::caller::Principal;
 use vivat_shared::ids::{JobId, WorkerId};
 use vivat_shared::submission::Submission;
@@ -39,7 +40,7 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
 }
 
 /// Appends the body to `bytes`.
-pub(super) fn encode_body(state: &State, bytes: Vec<u8>) -> Vec<u8> {
+pub(super) fn encode_body(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
     let added = Added {
         level: state.level,
         submissions: state.submissions.clone(),
@@ -48,21 +49,22 @@ pub(super) fn encode_body(state: &State, bytes: Vec<u8>) -> Vec<u8> {
         shares: state.shares.clone(),
         credits: state.admission.credits(),
     };
-    postcard::to_extend(&(state.level.needs(), state, added), bytes)
-        .expect("the state is integers, strings, sequences of known length and enums")
+    postcard::to_extend(&(state.level.needs(), state, added), &mut bytes)
+        .expect("the state is integers, strings, sequences of known length and enums");
+    bytes
 }
 
 /// Returns the first version of vivat that reads a body.
 pub(super) fn needs(body: &[u8]) -> Option<&str> {
-    let (needs, _) = postcard::take_from_bytes::<&str>(body).ok()?;
+    let (needs, _) = binary::decode_prefix::<&str>(body).ok()?;
     Some(needs).filter(|needs| needs.len() < 32 && !needs.chars().any(char::is_control))
 }
 
 /// Decodes a body to the state and the bytes after it.
-pub(super) fn decode(body: &[u8]) -> Result<(State, &[u8]), postcard::Error> {
-    let (_needs, body) = postcard::take_from_bytes::<&str>(body)?;
+pub(super) fn decode(body: &[u8]) -> Result<(State, &[u8]), binary::DecodeError> {
+    let (_needs, body) = binary::decode_prefix::<&str>(body)?;
     let (mut state, body) = v8::decode(body)?;
-    let (added, rest) = postcard::take_from_bytes::<Added>(body)?;
+    let (added, rest) = binary::decode_prefix::<Added>(body)?;
     state.level = added.level;
     state.submissions = added.submissions;
     state.admission.set_member_keys(added.member_keys);

@@ -24,11 +24,11 @@ enum Fact<'a> {
 /// Returns the hash after an entry, from the one before it.
 pub(super) fn link(level: Level, before: u64, index: u64, applied: &Applied) -> u64 {
     let encoded = if level == Level(0) {
-        postcard::to_stdvec(&(before, index, applied))
+        postcard::to_vec(&(before, index, applied))
     } else {
         let replies = applied.replies.iter().map(of_reply);
         let facts: Vec<Fact<'_>> = replies.chain(applied.events.iter().map(of_event)).collect();
-        postcard::to_stdvec(&(before, index, facts))
+        postcard::to_vec(&(before, index, facts))
     };
     xxh3_64(&encoded.expect("replies and events are plain data, which always encodes"))
 }
@@ -101,7 +101,7 @@ mod tests {
     /// Masters of 0.1.0 compute the same numbers.
     #[test]
     fn hash_of_level_0_is_that_of_the_first_release() {
-        let encoded = postcard::to_stdvec(&(1_u64, 2_u64, refused("no"))).unwrap();
+        let encoded = postcard::to_vec(&(1_u64, 2_u64, refused("no"))).unwrap();
         assert_eq!(link(Level(0), 1, 2, &refused("no")), xxh3_64(&encoded));
     }
 }

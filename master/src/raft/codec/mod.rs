@@ -14,6 +14,7 @@ use std::io;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use vivat_shared::binary;
 
 pub use self::layout::AppendResponse;
 pub use self::messages::Candidacy;
@@ -44,14 +45,14 @@ impl<T: Codec> Codec for Option<T> {
 
 /// Encodes a value.
 pub fn encode<T: Codec>(value: &T) -> Bytes {
-    postcard::to_stdvec(&value.to_layout())
+    postcard::to_vec(&value.to_layout())
         .expect("layouts are plain data of known lengths, which postcard always encodes")
         .into()
 }
 
 /// Decodes a value. Errors have the kind `InvalidData`.
 pub fn decode<T: Codec>(bytes: &[u8]) -> io::Result<T> {
-    T::from_layout(postcard::from_bytes(bytes).map_err(invalid)?)
+    T::from_layout(binary::decode(bytes).map_err(invalid)?)
 }
 
 fn invalid(problem: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {

@@ -70,6 +70,11 @@ fn arrow_type(delta_type: &DeltaType, column: &str) -> KernelResult<DataType> {
                 "column `{column}` has the type variant"
             )));
         }
+        DeltaType::File(_) => {
+            return Err(KernelError::unsupported(format!(
+                "column `{column}` has the type file"
+            )));
+        }
     })
 }
 
@@ -123,7 +128,7 @@ impl Mapping {
     fn from_type(delta_type: &DeltaType, mode: ColumnMappingMode) -> Self {
         let inner = |delta_type| Self::from_type(delta_type, mode);
         match delta_type {
-            DeltaType::Primitive(_) | DeltaType::Variant(_) => Self::Leaf,
+            DeltaType::Primitive(_) | DeltaType::Variant(_) | DeltaType::File(_) => Self::Leaf,
             DeltaType::Struct(fields) => Self::from_struct(fields, mode),
             DeltaType::Array(list) => Self::List(Box::new(inner(&list.element_type))),
             DeltaType::Map(map) => Self::Map(vec![inner(&map.key_type), inner(&map.value_type)]),

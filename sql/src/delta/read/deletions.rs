@@ -16,6 +16,7 @@ use vivat_shared::attempt::InputFile;
 
 use super::storage::{ROOT, Storage};
 use super::{explained, refusal};
+use crate::delta::errors::kernel_error;
 
 /// A file of vectors begins with this byte.
 const FORMAT_VERSION: u8 = 1;
@@ -107,7 +108,8 @@ impl Deletions {
         };
         let storage = Storage::from_bytes(data.clone(), "vector", alone.into());
         let deleted = DeletionVectorDescriptor::try_new(kind, text, None, self.bytes, 0)?
-            .read(Arc::new(storage), &Url::parse(ROOT)?)?;
+            .read(Arc::new(storage), &Url::parse(ROOT)?)
+            .map_err(kernel_error)?;
         if deleted.len() != self.count || deleted.max().is_some_and(|last| last >= self.rows) {
             return Err(refusal(
                 "its deletion vector does not fit what the log says".to_owned(),

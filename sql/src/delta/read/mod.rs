@@ -28,6 +28,7 @@ use self::columns::Column;
 use self::storage::{ROOT, Storage};
 use super::engine::DeltaEngine;
 use super::properties::normalize;
+use crate::delta::errors::{kernel_error, without_backtrace};
 use crate::errors::no_table;
 use crate::types::{conform, ipc};
 
@@ -195,7 +196,11 @@ impl DeltaTable {
 }
 
 fn snapshot(engine: &DeltaEngine, version: Option<u64>) -> KernelResult<SnapshotRef> {
-    let newest = || Snapshot::builder_for(ROOT).build(engine);
+    let newest = || {
+        Snapshot::builder_for(ROOT)
+            .build(engine)
+            .map_err(kernel_error)
+    };
     let Some(version) = version else {
         return newest();
     };
@@ -203,7 +208,7 @@ fn snapshot(engine: &DeltaEngine, version: Option<u64>) -> KernelResult<Snapshot
         .at_version(version)
         .build(engine)
         .map_err(|error| {
-            let error = without_backtrace(error);
+            let error = without_backtrace(kernel_error(error));
             if matches!(
                 error,
                 KernelError::MissingVersion(_) | KernelError::EmptyLog
@@ -244,11 +249,12 @@ fn scan_log(
         .scan_builder()
         .with_stats(statistics)
         .without_row_transforms()
-        .build()?;
+        .build()
+        .map_err(kernel_error)?;
     let mut added: Vec<Added> = Vec::new();
-    for batch in scan.scan_metadata(engine)? {
+    for batch in scan.scan_metadata(engine).map_err(kernel_error)? {
         // The kernel's visitor hides deletion vectors and statistics, but its rows have them.
-        let lines = to_json_bytes(std::iter::once(Ok(batch?.scan_files)))?;
+        let lines = to_json_bytes(std::iter::once(Ok(batch.map_err(kernel_error)?.scan_files)))?;
         for file in serde_json::Deserializer::from_slice(&lines).into_iter() {
             added.push(file.map_err(KernelError::MalformedJson)?);
         }
@@ -294,13 +300,6 @@ fn partition_values(columns: &[&Column], added: &[Added]) -> KernelResult<Record
 /// Returns an error whose text [`explained`] passes on as it is.
 fn refusal(detail: String) -> KernelError {
     KernelError::generic_err(detail)
-}
-
-pub(super) fn without_backtrace(error: KernelError) -> KernelError {
-    match error {
-        KernelError::Backtraced { source, .. } => without_backtrace(*source),
-        other => other,
-    }
 }
 
 /// Converts the kernel's error. One that came from a file keeps its type, so that a store that does

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use delta_kernel::{
-    FileMeta, FileSlice, KernelError, KernelResult, KernelResultIteratorStatic, StorageHandler,
+    FileMeta, FileSlice, KernelError, KernelResult, KernelResultIterator, StorageHandler,
 };
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
@@ -213,19 +213,27 @@ fn read_only<T>() -> KernelResult<T> {
 }
 
 impl StorageHandler for Storage {
-    fn list_from(&self, url: &Url) -> KernelResult<KernelResultIteratorStatic<FileMeta>> {
-        let start = relative(url);
+    fn list_from(
+        &self,
+        url: &Url,
+        end: Option<&Url>,
+    ) -> KernelResult<Box<dyn KernelResultIterator<FileMeta>>> {
+        let (start, end) = (relative(url), end.map(relative));
         let folder = &start[..start.rfind('/').map_or(0, |slash| slash + 1)];
         let files: Vec<_> = self
             .listed
             .iter()
             .filter(|(name, _)| name.starts_with(folder) && **name > start)
+            .filter(|(name, _)| end.as_ref().is_none_or(|end| *name < end))
             .map(|(name, whole)| meta(name, whole))
             .collect();
         Ok(Box::new(files.into_iter()))
     }
 
-    fn read_files(&self, files: Vec<FileSlice>) -> KernelResult<KernelResultIteratorStatic<Bytes>> {
+    fn read_files(
+        &self,
+        files: Vec<FileSlice>,
+    ) -> KernelResult<Box<dyn KernelResultIterator<Bytes>>> {
         let names: Vec<_> = files.iter().map(|(url, _)| relative(url)).collect();
         let mut reads = names
             .iter()

@@ -146,6 +146,7 @@ impl Encoder<'_> {
         };
 
         let mut last_id = snapshot
+            .reader()
             .get_row_tracking_high_water_mark(self.engine)?
             .unwrap_or(-1);
         for file in &self.commit.files {
@@ -300,7 +301,7 @@ pub(super) fn info_line(log: &Log, mut info: Value, now_ms: i64) -> KernelResult
     info["engineInfo"] = ENGINE.into();
     info["txnId"] = uuid::Uuid::new_v4().to_string().into();
     if let Some(snapshot) = &log.snapshot
-        && let Some(last_ms) = snapshot.get_in_commit_timestamp(&log.engine)?
+        && let Some(last_ms) = snapshot.reader().get_in_commit_timestamp(&log.engine)?
     {
         info["inCommitTimestamp"] = now_ms.max(last_ms.saturating_add(1)).into();
     }

@@ -9,6 +9,7 @@ use vivat_engine::delta_log::{RivalChange, TableFolder};
 use vivat_engine::table_files::{Rewrite, RewriteKind};
 use vivat_shared::details::{StaleLedger, StaleReason};
 
+use super::reach;
 use super::replay::{FileAction, for_each_file, plain_path, read_versions};
 use crate::delta::engine::DeltaEngine;
 
@@ -93,8 +94,7 @@ fn may_match(
     rewrite: &Rewrite,
     paths: &HashSet<String>,
 ) -> KernelResult<bool> {
-    let reach = rewrite.reach.as_deref();
-    let Some(predicate) = reach.and_then(|json| serde_json::from_str(json).ok()) else {
+    let Some(predicate) = rewrite.reach.as_deref().and_then(reach::decode) else {
         return Ok(true);
     };
     let mut matches = false;

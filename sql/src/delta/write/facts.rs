@@ -61,7 +61,10 @@ pub(super) fn unindexed_clustering_column(
     snapshot: &Snapshot,
     engine: &dyn Engine,
 ) -> Option<String> {
-    let clustering = snapshot.get_physical_clustering_columns(engine).ok()??;
+    let clustering = snapshot
+        .reader()
+        .get_physical_clustering_columns(engine)
+        .ok()??;
     let schema = Schema::try_from_kernel(snapshot.schema().as_ref()).ok()?;
     let indexed = indexed_fields(&schema);
     clustering

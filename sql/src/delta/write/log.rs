@@ -17,6 +17,7 @@ use super::schema::from_snapshot;
 use super::storage::{FolderStorage, ROOT, commit_name};
 use super::{actions, changes, protocol};
 use crate::delta::engine::DeltaEngine;
+use crate::delta::errors::kernel_error;
 use crate::delta::properties::{self, Property};
 
 const LOG_FOLDER: &str = "_delta_log/";
@@ -56,7 +57,11 @@ pub(super) fn into_io(error: KernelError) -> io::Error {
 
 impl DeltaLog for Log {
     fn refresh(&mut self) -> io::Result<Option<u64>> {
-        let latest = || Snapshot::builder_for(ROOT).build(&self.engine);
+        let latest = || {
+            Snapshot::builder_for(ROOT)
+                .build(&self.engine)
+                .map_err(kernel_error)
+        };
         let snapshot = match latest() {
             Ok(snapshot) => Some(snapshot),
             Err(_) if !self.has_versions()? => None,
@@ -125,7 +130,9 @@ impl DeltaLog for Log {
         let Some(snapshot) = &self.snapshot else {
             return Ok(None);
         };
-        let version = snapshot.get_app_id_version(application, &self.engine);
+        let version = snapshot
+            .reader()
+            .get_app_id_version(application, &self.engine);
         version.map_err(into_io)
     }
 

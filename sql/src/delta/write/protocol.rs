@@ -1,6 +1,6 @@
 //! Decides whether Vivat can do all that a table's protocol asks of a writer.
 //!
-//! The kernel refuses each table that *may* have constraints or generated columns, which is every
+//! The kernel refuses each table that *may* have constraints or identity columns, which is every
 //! one of the writer versions 3 to 6. Vivat refuses only those that have one.
 
 use delta_kernel::table_features::{ColumnMappingMode, Operation, TableFeature};
@@ -8,6 +8,7 @@ use delta_kernel::{KernelError, KernelResult, Snapshot, SnapshotRef};
 use serde_json::{Value, json};
 use vivat_shared::shown::shown;
 
+use crate::delta::errors::kernel_error;
 use crate::delta::properties::reconfigure;
 
 /// From these versions on, a protocol lists its features.
@@ -36,14 +37,38 @@ const COLUMN_RULES: [(&str, &str); 3] = [
     ("delta.generationExpression", "the generated column"),
     ("delta.identity.", "the identity column"),
 ];
-/// The kernel would commit to such tables, but they ask more of the data files than ours have.
-const UNWRITTEN_FEATURES: [TableFeature; 5] = [
-    TableFeature::CatalogManaged,
-    TableFeature::IcebergCompatV1,
-    TableFeature::IcebergCompatV2,
-    TableFeature::IcebergCompatV3,
+/// The further features whose demands on commits and vacuums Vivat knows. The kernel accepts more,
+/// and each of its releases adds some. With those, a catalogue or another format may name files
+/// that the log does not, or the log must not be cleaned.
+const KNOWN_FEATURES: [TableFeature; 16] = [
+    TableFeature::AllowColumnDefaults,
+    TableFeature::ClusteredTable,
+    TableFeature::DeletionVectors,
+    TableFeature::DomainMetadata,
+    TableFeature::InCommitTimestamp,
     TableFeature::MaterializePartitionColumns,
+    TableFeature::RowTracking,
+    TableFeature::TimestampWithoutTimezone,
+    TableFeature::TypeWidening,
+    TableFeature::TypeWideningPreview,
+    TableFeature::V2Checkpoint,
+    TableFeature::VacuumProtocolCheck,
+    TableFeature::VariantShredding,
+    TableFeature::VariantShreddingPreview,
+    TableFeature::VariantType,
+    TableFeature::VariantTypePreview,
 ];
+
+/// Returns a feature that keeps Vivat from changing or deleting any file of a table.
+pub(super) fn unknown_feature(snapshot: &Snapshot) -> Option<&TableFeature> {
+    let features = snapshot
+        .table_configuration()
+        .protocol()
+        .writer_features()?;
+    features
+        .iter()
+        .find(|feature| !LEGACY_FEATURES.contains(feature) && !KNOWN_FEATURES.contains(feature))
+}
 
 /// Returns why no job can write a table.
 pub(super) fn obstacle(snapshot: &Snapshot) -> Option<String> {
@@ -65,11 +90,13 @@ fn unwritten_part(snapshot: &Snapshot) -> Option<String> {
     if table.column_mapping_mode() != ColumnMappingMode::None {
         return Some(format!("the feature {}", TableFeature::ColumnMapping));
     }
-    if let Some(feature) = UNWRITTEN_FEATURES
-        .iter()
-        .find(|feature| table.is_feature_supported(feature))
-    {
+    if let Some(feature) = unknown_feature(snapshot) {
         return Some(format!("the feature {feature}"));
+    }
+    // Our data files lack the columns of their partitions.
+    let materialized = TableFeature::MaterializePartitionColumns;
+    if table.is_feature_supported(&materialized) {
+        return Some(format!("the feature {materialized}"));
     }
     let keys = table.metadata().configuration().keys();
     if let Some(key) = keys.filter(|key| is_constraint(key)).min() {
@@ -114,7 +141,9 @@ fn column_rule(data_type: &Value) -> Option<String> {
 pub(super) fn without_rules(snapshot: &Snapshot) -> KernelResult<SnapshotRef> {
     let table = snapshot.table_configuration();
     if table.protocol().min_writer_version() > LISTING_WRITER_VERSION {
-        table.ensure_operation_supported(Operation::Write)?;
+        table
+            .ensure_operation_supported(Operation::Write)
+            .map_err(kernel_error)?;
     }
     let mut features = Features::from_snapshot(snapshot);
     features
@@ -132,7 +161,8 @@ pub(super) fn without_rules(snapshot: &Snapshot) -> KernelResult<SnapshotRef> {
     )?;
     plain
         .table_configuration()
-        .ensure_operation_supported(Operation::Write)?;
+        .ensure_operation_supported(Operation::Write)
+        .map_err(kernel_error)?;
     Ok(plain)
 }
 

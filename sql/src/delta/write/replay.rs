@@ -18,6 +18,7 @@ use vivat_engine::delta_log::TableFolder;
 
 use super::storage::{ROOT, commit_name};
 use crate::delta::engine::DeltaEngine;
+use crate::delta::errors::kernel_error;
 
 /// A line of the log.
 #[derive(Deserialize)]
@@ -118,6 +119,7 @@ pub(super) fn scan_files(
         .with_predicate(predicate.map(Arc::new))
         .without_row_transforms()
         .build()
+        .map_err(kernel_error)
 }
 
 /// Visits the kernel's row of each file that may match.
@@ -127,8 +129,11 @@ pub(super) fn for_each_file<T: DeserializeOwned>(
     predicate: Option<Predicate>,
     mut visit: impl FnMut(T) -> KernelResult<()>,
 ) -> KernelResult<()> {
-    for batch in scan_files(snapshot, predicate)?.scan_metadata(engine)? {
-        for file in decode_rows::<T>(batch?.scan_files)? {
+    for batch in scan_files(snapshot, predicate)?
+        .scan_metadata(engine)
+        .map_err(kernel_error)?
+    {
+        for file in decode_rows::<T>(batch.map_err(kernel_error)?.scan_files)? {
             visit(file)?;
         }
     }

@@ -22,6 +22,7 @@ use super::protocol::{self, Features};
 use super::replay::{Action, FileAction, decode_rows, plain_path, read_versions};
 use super::schema::from_snapshot;
 use super::storage::commit_name;
+use crate::delta::errors::kernel_error;
 
 /// The kernel's row of each file, by the file's path and its deletion vector.
 type Files = BTreeMap<(String, String), Value>;
@@ -203,10 +204,11 @@ impl Step<'_> {
             .scan_builder()
             .with_stats(statistics)
             .without_row_transforms()
-            .build()?;
+            .build()
+            .map_err(kernel_error)?;
         let mut files = Files::new();
-        for batch in scan.scan_metadata(&self.log.engine)? {
-            for file in decode_rows::<Value>(batch?.scan_files)? {
+        for batch in scan.scan_metadata(&self.log.engine).map_err(kernel_error)? {
+            for file in decode_rows::<Value>(batch.map_err(kernel_error)?.scan_files)? {
                 let path = plain_path(file["path"].as_str().unwrap_or_default());
                 files.insert((path, file["deletionVector"].to_string()), file);
             }

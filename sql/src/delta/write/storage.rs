@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use delta_kernel::{
-    FileMeta, FileSlice, KernelError, KernelResult, KernelResultIteratorStatic, StorageHandler,
+    FileMeta, FileSlice, KernelError, KernelResult, KernelResultIterator, StorageHandler,
 };
 use parking_lot::Mutex;
 use url::Url;
@@ -71,16 +71,26 @@ fn file_meta(entry: &Entry) -> KernelResult<FileMeta> {
 }
 
 impl StorageHandler for FolderStorage {
-    fn list_from(&self, url: &Url) -> KernelResult<KernelResultIteratorStatic<FileMeta>> {
+    fn list_from(
+        &self,
+        url: &Url,
+        end: Option<&Url>,
+    ) -> KernelResult<Box<dyn KernelResultIterator<FileMeta>>> {
         let after = name_of(url)?;
         let folder = &after[..after.rfind('/').map_or(0, |slash| slash + 1)];
         let entries = self.folder.list(folder, after);
         let mut entries = entries.map_err(KernelError::IOError)?;
+        if let Some(end) = end.map(name_of).transpose()? {
+            entries.retain(|entry| entry.name.as_str() < end);
+        }
         entries.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(Box::new(entries.into_iter().map(|entry| file_meta(&entry))))
     }
 
-    fn read_files(&self, files: Vec<FileSlice>) -> KernelResult<KernelResultIteratorStatic<Bytes>> {
+    fn read_files(
+        &self,
+        files: Vec<FileSlice>,
+    ) -> KernelResult<Box<dyn KernelResultIterator<Bytes>>> {
         let names = files
             .iter()
             .map(|(url, _)| name_of(url))

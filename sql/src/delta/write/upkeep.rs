@@ -11,7 +11,6 @@ use datafusion::arrow::datatypes::Int64Type;
 use delta_kernel::actions::get_commit_schema;
 use delta_kernel::engine::writer_options;
 use delta_kernel::snapshot::{Snapshot, SnapshotRef};
-use delta_kernel::table_features::TableFeature;
 use delta_kernel::{FilteredEngineData, KernelError, KernelResult};
 use parquet::arrow::ArrowWriter;
 use parquet::basic::Compression;
@@ -22,12 +21,13 @@ use vivat_engine::delta_upkeep::{CommitContents, LogUpkeep, Retention, Tombstone
 
 use super::actions::info_line;
 use super::log::{Log, into_io};
-use super::protocol::without_rules;
+use super::protocol::{unknown_feature, without_rules};
 use super::replay::{
     Action, FileAction, damaged, decode_rows, for_each_file, read_versions, scan_files,
 };
 use super::storage::{LAST_CHECKPOINT, ROOT, commit_name};
 use crate::delta::engine::record_batch;
+use crate::delta::errors::{kernel_error, without_backtrace};
 use crate::delta::properties::{VACUUM_GUARDS, normalize};
 
 // Delta's defaults.
@@ -36,16 +36,6 @@ const FILE_RETENTION: Duration = Duration::from_hours(7 * 24);
 const LOG_RETENTION: Duration = Duration::from_hours(30 * 24);
 /// A checkpoint of this size has some thousand files.
 const QUICK_CHECKPOINT_BYTES_MAX: u64 = 1 << 20;
-/// With these, a catalogue or another format may name files that the log does not.
-const SHARING_FEATURES: [TableFeature; 7] = [
-    TableFeature::AdaptiveMetadataPreview,
-    TableFeature::CatalogManaged,
-    TableFeature::CatalogOwnedPreview,
-    TableFeature::IcebergCompatV1,
-    TableFeature::IcebergCompatV2,
-    TableFeature::IcebergCompatV3,
-    TableFeature::IcebergNativeV4Preview,
-];
 
 /// The file that tells readers where to begin their listing.
 #[derive(Deserialize)]
@@ -56,11 +46,8 @@ struct Hint {
 impl LogUpkeep for Log {
     fn retention(&self) -> Result<Retention, String> {
         let snapshot = self.current().map_err(|error| error.to_string())?;
-        let features = snapshot.table_configuration().protocol().writer_features();
-        for feature in features.unwrap_or_default() {
-            if matches!(feature, TableFeature::Unknown(_)) || SHARING_FEATURES.contains(feature) {
-                return Err(format!("it has the feature {feature}"));
-            }
+        if let Some(feature) = unknown_feature(snapshot) {
+            return Err(format!("it has the feature {feature}"));
         }
 
         for property in VACUUM_GUARDS {
@@ -106,6 +93,7 @@ impl LogUpkeep for Log {
             return Ok(None);
         };
         snapshot
+            .reader()
             .get_app_id_version(application, &self.engine)
             .map_err(into_io)
     }
@@ -227,7 +215,7 @@ impl Log {
         let built = Snapshot::builder_for(ROOT)
             .at_version(version)
             .build(&self.engine);
-        match built.map_err(crate::delta::read::without_backtrace) {
+        match built.map_err(kernel_error).map_err(without_backtrace) {
             Ok(snapshot) => normalize(snapshot).map(Some).map_err(into_io),
             Err(KernelError::IOError(error)) => Err(error),
             // The kernel has many errors for a log that begins too late.
@@ -262,8 +250,11 @@ impl Log {
     fn small_files_in(&self, snapshot: &SnapshotRef, bytes: u64) -> KernelResult<Vec<u64>> {
         let scan = scan_files(snapshot, None)?;
         let mut counts = HashMap::new();
-        for batch in scan.scan_metadata(&self.engine)? {
-            for file in batch?.visit_scan_files(Vec::new(), Vec::push)? {
+        for batch in scan.scan_metadata(&self.engine).map_err(kernel_error)? {
+            for file in batch
+                .map_err(kernel_error)?
+                .visit_scan_files(Vec::new(), Vec::push)?
+            {
                 if file.size.unsigned_abs() < bytes {
                     *counts
                         .entry(BTreeMap::from_iter(file.partition_values))
@@ -280,7 +271,9 @@ impl Log {
         snapshot: &SnapshotRef,
         keeps: &mut dyn FnMut(&Transaction) -> bool,
     ) -> KernelResult<(Vec<u8>, usize)> {
-        let checkpoint = without_rules(snapshot)?.create_checkpoint_writer(&self.engine)?;
+        let checkpoint = without_rules(snapshot)?
+            .create_checkpoint_writer(&self.engine)
+            .map_err(kernel_error)?;
         let mut batches = checkpoint.checkpoint_data(&self.engine)?.map(|data| {
             filter_transactions(&record_batch(data?.apply_selection_vector()?)?, keeps)
         });

@@ -131,7 +131,7 @@ mod tests {
             writer.write(&batch).unwrap();
             let own =
                 MergedStatistics::from_footer(&writer.close().unwrap(), batch.schema().fields());
-            merged.merge(postcard::from_bytes(&postcard::to_stdvec(&own).unwrap()).unwrap());
+            merged.merge(vivat_shared::binary::decode(&postcard::to_vec(&own).unwrap()).unwrap());
             last = Schema::clone(&batch.schema());
         }
 

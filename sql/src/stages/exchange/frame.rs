@@ -156,7 +156,7 @@ fn unpack<'b>(
     buffer.resize(buffer.len().max(plain_bytes), 0);
     let plain = &mut buffer[..plain_bytes];
     let filled = match kind {
-        LZ4 => lz4_flex::decompress_into(stored, plain).ok()?,
+        LZ4 => lz4_flex::block::decompress_into(stored, plain).ok()?,
         ZSTD => zstd::bulk::decompress_to_buffer(stored, plain).ok()?,
         _ => return None,
     };

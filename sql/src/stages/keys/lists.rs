@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::{DataFusionError, Result};
+use vivat_shared::binary;
 
 use super::set::append_keys;
 
@@ -61,7 +62,7 @@ impl KeyLists {
         if encoded.is_empty() {
             return Ok(Vec::new());
         }
-        postcard::to_stdvec(&encoded).map_err(|error| DataFusionError::External(error.into()))
+        postcard::to_vec(&encoded).map_err(|error| DataFusionError::External(error.into()))
     }
 }
 
@@ -95,7 +96,7 @@ pub(super) fn listed_keys(
 }
 
 fn decode(attachment: &[u8], column: usize) -> Option<impl Iterator<Item = i64> + Clone> {
-    let mut lists: BTreeMap<usize, &[u8]> = postcard::from_bytes(attachment).ok()?;
+    let mut lists: BTreeMap<usize, &[u8]> = binary::decode(attachment).ok()?;
     let (mut bytes, mut key) = (lists.remove(&column)?.iter(), 0_i64);
     Some(std::iter::from_fn(move || {
         let mut shift = 0;

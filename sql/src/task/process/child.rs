@@ -39,7 +39,6 @@ const NICENESS: i32 = 10;
 
 /// Runs the attempts that arrive on standard input, which is a socket. `allow_huge_pages` turns
 /// them on or off for this process.
-#[must_use]
 pub fn serve_queries(allow_huge_pages: fn(bool)) -> ExitCode {
     let _has_a_lower_one = rustix::process::setpriority_process(None, NICENESS);
     // If the kernel must kill for memory, it should spare the worker.

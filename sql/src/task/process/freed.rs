@@ -15,8 +15,6 @@ use vivat_shared::threads;
 
 /// The allocator multiplies its delay by this variable. A delay of 0 or -1 keeps its meaning.
 const DELAY_FACTOR: (&str, &str) = ("MIMALLOC_ARENA_PURGE_MULT", "1000");
-/// No address space has room for so many bytes.
-const IMPOSSIBLE_BYTES: usize = 1 << 62;
 
 /// The worker's end.
 pub(super) struct FreedMemory {
@@ -52,17 +50,8 @@ pub(super) fn give_back_when_asked() -> io::Result<()> {
     let mut socket = UnixStream::from(io::stdout().as_fd().try_clone_to_owned()?);
     let serve = move || {
         while socket.read_exact(&mut [0]).is_ok() {
-            give_back();
+            mimalloc::collect(true);
         }
     };
     threads::named("freed").spawn(serve).map(drop)
-}
-
-/// The allocator has no safe function for this. But it gives back all free pages before it refuses
-/// an allocation.
-fn give_back() {
-    let mut impossible = Vec::<u8>::new();
-    let _refused = impossible.try_reserve_exact(IMPOSSIBLE_BYTES);
-    // The compiler would remove an allocation that nothing uses.
-    std::hint::black_box(&impossible);
 }

@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use vivat_engine::{PlanReport, ResultKind, SegmentCompression, Target};
 use vivat_shared::attempt::{Counters, InputFile, PartOutput};
+use vivat_shared::binary;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::Details;
 use vivat_shared::job::InputFormat;
@@ -110,7 +111,7 @@ pub(super) enum Failure {
 }
 
 pub(super) fn send(mut socket: &UnixStream, message: &impl Serialize) -> io::Result<()> {
-    let encoded = postcard::to_stdvec(message).map_err(io::Error::other)?;
+    let encoded = postcard::to_vec(message).map_err(io::Error::other)?;
     socket.write_all(&[&encoded.len().to_ne_bytes(), encoded.as_slice()].concat())
 }
 
@@ -119,7 +120,7 @@ pub(super) fn receive<T: DeserializeOwned>(mut socket: &UnixStream) -> io::Resul
     socket.read_exact(&mut length)?;
     let mut encoded = vec![0; usize::from_ne_bytes(length)];
     socket.read_exact(&mut encoded)?;
-    postcard::from_bytes(&encoded).map_err(io::Error::other)
+    binary::decode(&encoded).map_err(io::Error::other)
 }
 
 /// Sends an open file or socket.

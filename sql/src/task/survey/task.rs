@@ -12,6 +12,7 @@ use vivat_engine::{
 };
 use vivat_shared::attempt::counters::REDUCE_INPUT_RECORDS;
 use vivat_shared::attempt::{InputFile, PartOutput};
+use vivat_shared::binary;
 use vivat_shared::compat::Figures;
 use vivat_shared::details::Details;
 use vivat_shared::stage::ReplanReason;
@@ -159,13 +160,15 @@ pub(super) fn encode(shares: &[Share]) -> Result<Vec<u8>, EngineError> {
         .iter()
         .map(stored::encode)
         .collect::<Result<_, _>>()?;
-    postcard::to_extend(&packed, SURVEY_MARK.to_vec())
-        .map_err(|error| failed(format!("the survey cannot be stored: {error}")))
+    let mut bytes = SURVEY_MARK.to_vec();
+    postcard::to_extend(&packed, &mut bytes)
+        .map_err(|error| failed(format!("the survey cannot be stored: {error}")))?;
+    Ok(bytes)
 }
 
 /// Returns `None` if another release has stored the plan.
 fn decode(plan: &[u8], task: u32) -> Option<Share> {
-    let packed: Vec<&[u8]> = postcard::from_bytes(plan.strip_prefix(SURVEY_MARK)?).ok()?;
+    let packed: Vec<&[u8]> = binary::decode(plan.strip_prefix(SURVEY_MARK)?).ok()?;
     stored::decode(packed.get(task as usize)?)
 }
 

@@ -7,13 +7,13 @@ use std::ffi::OsStr;
 use std::io;
 use std::sync::{Arc, MutexGuard};
 use std::thread;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use fuser::{
-    AccessFlags, BsdFileFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
-    INodeNo, InitFlags, KernelConfig, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate,
-    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request,
-    TimeOrNow, WriteFlags,
+    AccessFlags, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags,
+    Generation, INodeNo, InitFlags, KernelConfig, LockOwner, Mode, OpenFlags, Owner, RenameFlags,
+    ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen,
+    ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 use rustix::fs::OFlags;
 use rustix::io::Errno;
@@ -27,7 +27,6 @@ const LIFETIME: Duration = Duration::ZERO;
 const BLOCK_BYTES: u32 = 4096;
 const SECTOR_BYTES: u64 = 512;
 const NAME_BYTES_MAX: u32 = 255;
-const MODE_BITS: u32 = 0o7777;
 
 /// Implements the file system interface of the `fuser` crate.
 #[derive(Debug)]
@@ -60,11 +59,11 @@ impl Adapter {
         &self,
         folder: INodeNo,
         name: &OsStr,
-        mode: u32,
+        mode: Mode,
         kind: Kind,
     ) -> Result<(Locked<'_>, FileAttr), Errno> {
         let mut state = self.admit(Call::Create)?;
-        let inode = state.tree.create(folder.0, name, mode_bits(mode), kind)?;
+        let inode = state.tree.create(folder.0, name, mode.bits(), kind)?;
         let attributes = attributes(&state, inode)?;
         Ok((state, attributes))
     }
@@ -84,15 +83,11 @@ impl Adapter {
         self.admit(Call::Write)?.resize(inode.0, bytes)
     }
 
-    fn change_mode(&self, inode: INodeNo, mode: u32) -> Result<(), Errno> {
+    fn change_mode(&self, inode: INodeNo, mode: Mode) -> Result<(), Errno> {
         let mut state = self.admit(Call::Change)?;
-        state.tree.node_mut(inode.0)?.mode = mode_bits(mode);
+        state.tree.node_mut(inode.0)?.mode = mode.bits();
         Ok(())
     }
-}
-
-fn mode_bits(mode: u32) -> u16 {
-    u16::try_from(mode & MODE_BITS).unwrap_or_default()
 }
 
 /// Converts an error number to the type of the `fuser` crate.
@@ -185,20 +180,12 @@ impl Filesystem for Adapter {
         &self,
         _request: &Request,
         inode: INodeNo,
-        mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        _mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        changes: SetAttr,
         _handle: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
+        let SetAttr { size, mode, .. } = changes;
         let resized = size.map_or(Ok(()), |bytes| self.resize(inode, bytes));
         let changed = mode.map_or(Ok(()), |mode| self.change_mode(inode, mode));
         let answer = resized
@@ -213,8 +200,10 @@ impl Filesystem for Adapter {
         _request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        mode: Mode,
+        umask: Mode,
+        _owner: Owner,
+        _contexts: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let kind = Kind::Folder(Folder::default());
@@ -242,6 +231,7 @@ impl Filesystem for Adapter {
         to_parent: INodeNo,
         to_name: &OsStr,
         flags: RenameFlags,
+        _owner: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let may_replace = !flags.contains(RenameFlags::RENAME_NOREPLACE);
@@ -258,7 +248,14 @@ impl Filesystem for Adapter {
         answer_empty(reply, answer);
     }
 
-    fn open(&self, _request: &Request, inode: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(
+        &self,
+        _request: &Request,
+        inode: INodeNo,
+        _flags: OpenFlags,
+        _kill_suid_gid: bool,
+        reply: ReplyOpen,
+    ) {
         let state = self.admit(Call::Look);
         let answer = state.and_then(|mut state| state.open_file(inode.0));
         answer_open(reply, FopenFlags::FOPEN_DIRECT_IO, answer);
@@ -269,9 +266,12 @@ impl Filesystem for Adapter {
         _request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
-        _flags: i32,
+        mode: Mode,
+        umask: Mode,
+        _flags: OpenFlags,
+        _kill_suid_gid: bool,
+        _owner: Owner,
+        _contexts: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let kind = Kind::File(FileData::default());
@@ -355,10 +355,10 @@ impl Filesystem for Adapter {
         handle: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
-        if mode != 0 {
+        if !mode.is_empty() {
             return reply.error(code(Errno::OPNOTSUPP));
         }
         let answer = self.admit(Call::Look).and_then(|mut state| {

@@ -33,6 +33,7 @@ use serde::{Deserialize, Serialize};
 use vivat_files::results::{Journal, Recipe, Record, ResultFile};
 use vivat_files::reuse::Input;
 use vivat_shared::attempt::SplitRange;
+use vivat_shared::binary;
 use vivat_shared::job::StepSpec;
 use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
 
@@ -88,7 +89,7 @@ impl Item {
 
     /// Encodes a task's items. What they gained after release 0.3.0 follows them, where older
     /// workers ignore it.
-    fn encode_all(items: &[Self]) -> postcard::Result<Vec<u8>> {
+    fn encode_all(items: &[Self]) -> Result<Vec<u8>, binary::EncodeError> {
         let added = items
             .iter()
             .map(|item| (item.input.file.sample, &item.earlier_results));
@@ -100,16 +101,16 @@ impl Item {
                 .collect(),
             ..Journal::default()
         };
-        postcard::to_stdvec(&(items, Vec::from_iter(added), amended.encode()))
+        postcard::to_vec(&(items, Vec::from_iter(added), amended.encode()))
     }
 
-    fn decode_all(bytes: &[u8]) -> postcard::Result<Vec<Self>> {
-        let (mut items, rest) = postcard::take_from_bytes::<Vec<Self>>(bytes)?;
+    fn decode_all(bytes: &[u8]) -> Result<Vec<Self>, binary::DecodeError> {
+        let (mut items, rest) = binary::decode_prefix::<Vec<Self>>(bytes)?;
         if rest.is_empty() {
             return Ok(items);
         }
-        let (added, rest) = postcard::take_from_bytes::<Vec<_>>(rest)?;
-        let amended = Journal::decode(postcard::from_bytes(rest).unwrap_or_default());
+        let (added, rest) = binary::decode_prefix::<Vec<_>>(rest)?;
+        let amended = Journal::decode(binary::decode(rest).unwrap_or_default());
         let mut amended = amended.inputs.into_iter();
         for (item, added) in items.iter_mut().zip(added) {
             (item.input.file.sample, item.earlier_results) = added;

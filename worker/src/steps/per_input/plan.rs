@@ -1,6 +1,6 @@
 //! Finds the inputs that must run, and divides them among tasks.
 
-use lz4_flex::compress_prepend_size;
+use lz4_flex::block::compress_prepend_size;
 use vivat_engine::{FileProgram, TableFacts};
 use vivat_failpoint::point;
 use vivat_files::output::Prepared;
@@ -229,7 +229,7 @@ fn encode_tasks(tasks: &[&[Item]]) -> Result<Vec<Vec<u8>>, Fault> {
 }
 
 fn encode_plan(plan: &Plan<'_>) -> Result<Vec<u8>, Fault> {
-    let bytes = postcard::to_stdvec(plan).map_err(invalid_item_list)?;
+    let bytes = postcard::to_vec(plan).map_err(invalid_item_list)?;
     if bytes.len() as u64 > BROADCAST_BYTES_MAX {
         let detail = format!("the list of its inputs has more than {BROADCAST_BYTES_MAX} bytes");
         return Err(FailureCause::PlanTooLarge { detail }.into());

@@ -4,13 +4,14 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use lz4_flex::decompress_size_prepended;
+use lz4_flex::block::decompress_size_prepended;
 use vivat_engine::{EngineError, FileTask, InputOpener, PartReport, StageSetting, WholeFile, disk};
 use vivat_failpoint::point;
 use vivat_files::output::{PartWriter, PendingFiles};
 use vivat_files::results::Journal;
 use vivat_mapreduce::{CounterSet, Host, SideFiles};
 use vivat_shared::attempt::counters::{MAP_INPUT_BYTES, REDUCE_OUTPUT_RECORDS};
+use vivat_shared::binary;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::{Inputs, Observations};
 use vivat_shared::failed_inputs::{FailedInput, FailedInputs};
@@ -62,7 +63,7 @@ pub(super) fn run_inputs(
     let task = Task {
         attempt,
         program,
-        plan: postcard::from_bytes(&given.broadcast).map_err(invalid_item_list)?,
+        plan: binary::decode(&given.broadcast).map_err(invalid_item_list)?,
         setting: stage_setting(attempt, program, &scratch),
         side_files: &given.side_files,
         opener: Opener::new(attempt),

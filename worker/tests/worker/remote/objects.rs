@@ -184,7 +184,7 @@ fn result_of_many_megabytes_is_written_in_pieces_through_broken_connections() {
             let word = |i: u64| {
                 let mixed = i.wrapping_mul(0x9e37_79b9_7f4a_7c15);
                 let letters = (0..16).map(move |place| letter(mixed >> (4 * place)));
-                letters.chain([b'\n'])
+                letters.chain(*b"\n")
             };
             let text: Vec<u8> = (1..=600_000).flat_map(word).collect();
             store.put("in/words.txt", text.clone()).await;

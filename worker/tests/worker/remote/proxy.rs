@@ -70,6 +70,6 @@ fn copy(mut from: TcpStream, mut to: TcpStream, faults: Option<&Faults>) {
 fn take(count: &AtomicU32) -> bool {
     let less = |count: u32| count.checked_sub(1);
     count
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less)
+        .try_update(Ordering::Relaxed, Ordering::Relaxed, less)
         .is_ok()
 }

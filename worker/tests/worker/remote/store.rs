@@ -40,7 +40,7 @@ pub fn with_store<F: Future<Output = ()>>(name: &str, body: impl FnOnce(Store) -
         let builder = AmazonS3Builder::from_env().with_bucket_name(BUCKET);
         // The test's own calls do not go through the proxy.
         let endpoint = format!("http://127.0.0.1:{store}");
-        let _first = rustls::crypto::ring::default_provider().install_default();
+        let _first = vivat_identity::cryptography().install_default();
         let client = builder.with_endpoint(endpoint).build().unwrap();
         return runtime.block_on(body(Store {
             client,

@@ -103,7 +103,7 @@ fn answer(mut stream: &TcpStream, habits: &Habits, content: &[u8]) -> Option<()>
     let is_cut = body.len() > 1_000
         && habits
             .cuts
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, less)
             .is_ok();
     let sent = if is_cut {
         &body[..body.len() / 2]

@@ -21,6 +21,7 @@ use vivat_engine::program::parameters::{
     ParameterError, ParameterKind, ParameterSpec, Parameters, flag, integer,
 };
 use vivat_mapreduce::{ProgramError, Record};
+use vivat_shared::binary;
 use vivat_shared::job::{InputFormat, StepSpec};
 
 use super::number_table::{self, COLUMNS};
@@ -193,13 +194,13 @@ fn squared_distance(a: &[f64], b: &[f64]) -> f64 {
 
 /// Encodes centroids for the next tasks.
 fn encode(centroids: &[Vec<f64>]) -> Result<Vec<u8>, ProgramError> {
-    postcard::to_stdvec(&(MAGIC, centroids))
+    postcard::to_vec(&(MAGIC, centroids))
         .map_err(|error| ProgramError::new(format!("the centroids cannot be encoded: {error}")))
 }
 
 /// Decodes the centroids of an earlier round or step.
 fn decode(broadcast: &[u8]) -> Result<Vec<Vec<f64>>, ProgramError> {
-    match postcard::from_bytes::<(u64, Vec<Vec<f64>>)>(broadcast) {
+    match binary::decode::<(u64, Vec<Vec<f64>>)>(broadcast) {
         Ok((MAGIC, centroids)) if !centroids.is_empty() => Ok(centroids),
         Ok(_) | Err(_) => Err(ProgramError::new(
             "k-means needs the step before it that chooses the first centroids",

@@ -10,6 +10,7 @@ use vivat_mapreduce::{
     CloseContext, Closed, Emit, MapContext, Mapper, Output, Parts, Program, ProgramError, Record,
     ReduceContext, Reducer, Values,
 };
+use vivat_shared::binary;
 
 use super::{PointReader, decode, encode, squared_distance};
 use crate::learning::number_table;
@@ -179,7 +180,7 @@ impl Mapper<u64, Vec<u8>> for Split<'_> {
     fn finish<E: Emit<u64, Vec<u8>>>(self, emit: &mut E) -> Result<(), ProgramError> {
         for (number, cluster) in (0..).zip(&self.clusters) {
             if cluster.rows > 0 {
-                let bytes = postcard::to_stdvec(cluster).map_err(|error| {
+                let bytes = postcard::to_vec(cluster).map_err(|error| {
                     ProgramError::new(format!("a cluster cannot be encoded: {error}"))
                 })?;
                 emit.emit(number, &bytes);
@@ -208,8 +209,7 @@ impl Reducer<u64, Vec<u8>> for Move {
         let cluster = self.clusters.get_mut(place);
         let cluster = cluster.ok_or_else(|| broken(format!("there is no centroid {number}")))?;
         while let Some(value) = values.next() {
-            let some: Cluster =
-                postcard::from_bytes(value).map_err(|error| broken(error.to_string()))?;
+            let some: Cluster = binary::decode(value).map_err(|error| broken(error.to_string()))?;
             cluster.merge(&some);
         }
         Ok(())

@@ -20,6 +20,7 @@ use vivat_mapreduce::{
     CloseContext, Closed, Emit, MapContext, Mapper, Output, Parts, Program, ProgramError, Record,
     ReduceContext, Reducer, Values,
 };
+use vivat_shared::binary;
 
 use super::result::{self, ViewForOrder};
 use super::{PointReader, encode, squared_distance};
@@ -136,7 +137,7 @@ impl Program for Choose {
         let mut rows: Vec<Vec<f64>> = Vec::new();
         let mut rest = text.as_slice();
         while !rest.is_empty() {
-            let (row, after) = postcard::take_from_bytes(rest)
+            let (row, after) = binary::decode_prefix(rest)
                 .map_err(|error| ProgramError::new(format!("a sampled row: {error}")))?;
             rows.push(row);
             rest = after;
@@ -248,7 +249,7 @@ impl Mapper<Position, Vec<u8>> for Draw<'_> {
             emit.emit(OF_COLUMNS, &columns.encode()?);
         }
         for (place, row) in self.rows {
-            let bytes = postcard::to_stdvec(&row)
+            let bytes = postcard::to_vec(&row)
                 .map_err(|error| ProgramError::new(format!("a row cannot be encoded: {error}")))?;
             emit.emit(place, &bytes);
         }

@@ -3,6 +3,7 @@
 //! of merges does not matter.
 
 use serde::{Deserialize, Serialize};
+use vivat_shared::binary;
 
 use crate::tables::table::exact::Exact;
 
@@ -73,11 +74,11 @@ impl Gram {
     }
 
     pub(super) fn encode(&self) -> Option<Vec<u8>> {
-        postcard::to_allocvec(self).ok()
+        postcard::to_vec(self).ok()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (gram, rest): (Self, _) = postcard::take_from_bytes(bytes).ok()?;
+        let (gram, rest): (Self, _) = binary::decode_prefix(bytes).ok()?;
         let triangle = gram.columns.checked_add(1)?.checked_mul(gram.columns)? / 2;
         (rest.is_empty() && gram.sums.len() == triangle).then_some(gram)
     }

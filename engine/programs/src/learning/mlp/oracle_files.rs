@@ -63,10 +63,8 @@ pub(super) fn read_layers(path: &Path) -> io::Result<(Matrix, Matrix)> {
             |field: &str, index: usize| usize::try_from(header[name][field][index].as_u64()?).ok();
         let (start, end) = (place("data_offsets", 0)?, place("data_offsets", 1)?);
         let data = data.get(start..end)?;
-        let numbers: Vec<f64> = data
-            .chunks_exact(8)
-            .filter_map(|bytes| Some(f64::from_le_bytes(bytes.try_into().ok()?)))
-            .collect();
+        let (words, _) = data.as_chunks();
+        let numbers: Vec<f64> = words.iter().copied().map(f64::from_le_bytes).collect();
         let rows = numbers.chunks(place("shape", 1)?);
         Some(rows.map(<[f64]>::to_vec).collect())
     };

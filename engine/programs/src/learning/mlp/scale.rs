@@ -8,6 +8,7 @@ use vivat_mapreduce::{
     CloseContext, Closed, Emit, MapContext, Mapper, Output, Parts, Program, ProgramError, Record,
     ReduceContext, Reducer, Values,
 };
+use vivat_shared::binary;
 
 use super::model::Model;
 use super::net::Scale;
@@ -125,7 +126,7 @@ impl Mapper<u64, Vec<u8>> for Split<'_> {
 
     fn finish<E: Emit<u64, Vec<u8>>>(self, emit: &mut E) -> Result<(), ProgramError> {
         if self.sums.rows > 0 {
-            let bytes = postcard::to_stdvec(&self.sums).map_err(|error| {
+            let bytes = postcard::to_vec(&self.sums).map_err(|error| {
                 ProgramError::new(format!("the sums cannot be encoded: {error}"))
             })?;
             emit.emit(0, &bytes);
@@ -146,7 +147,7 @@ impl Reducer<u64, Vec<u8>> for Whole {
         _: &mut Output<'_>,
     ) -> Result<(), ProgramError> {
         while let Some(value) = values.next() {
-            let some: Sums = postcard::from_bytes(value)
+            let some: Sums = binary::decode(value)
                 .map_err(|error| ProgramError::new(format!("cannot decode the sums: {error}")))?;
             let columns = &mut self.sums.columns;
             if columns.is_empty() {

@@ -10,6 +10,7 @@ use vivat_mapreduce::{
     CloseContext, Closed, CsvHeader, Emit, MapContext, Mapper, Output, Parts, PassedOver, Program,
     ProgramError, Record, ReduceContext, Reducer, SideFiles, Values,
 };
+use vivat_shared::binary;
 
 use super::kernel::{self, Scratch};
 use super::learned::Learned;
@@ -318,9 +319,8 @@ struct Shard<'t> {
 impl Shard<'_> {
     fn tell(&mut self, told: &ShardResult) -> Result<(), ProgramError> {
         self.told.clear();
-        self.told = postcard::to_extend(told, std::mem::take(&mut self.told))
-            .map_err(|error| ProgramError::new(format!("a shard cannot be encoded: {error}")))?;
-        Ok(())
+        postcard::to_extend(told, &mut self.told)
+            .map_err(|error| ProgramError::new(format!("a shard cannot be encoded: {error}")))
     }
 }
 
@@ -386,7 +386,7 @@ impl Reducer<u64, Vec<u8>> for Mean<'_> {
         let name = format!("file {} of the input", file + 1);
         let mut rows = Rows::default();
         while let Some(value) = values.next() {
-            match postcard::from_bytes(value) {
+            match binary::decode(value) {
                 Ok(ShardResult::Trained(trained)) => self.add(&trained, &name)?,
                 Ok(ShardResult::Columns(columns)) => self.columns.add(columns)?,
                 Ok(ShardResult::Row { x, label }) => rows

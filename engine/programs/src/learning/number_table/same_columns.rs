@@ -7,6 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 use vivat_mapreduce::{MapContext, ProgramError};
+use vivat_shared::binary;
 
 use crate::tables::table::names::list;
 
@@ -39,7 +40,7 @@ impl FileColumns {
     ///
     /// Returns an error if the columns cannot be encoded.
     pub(crate) fn encode(&self) -> Result<Vec<u8>, ProgramError> {
-        let encoded = postcard::to_stdvec(self);
+        let encoded = postcard::to_vec(self);
         encoded.map_err(|error| ProgramError::new(format!("columns cannot be encoded: {error}")))
     }
 
@@ -98,7 +99,7 @@ impl SameColumns {
     ///
     /// Returns an error if the columns differ or cannot be decoded.
     pub(crate) fn add_encoded(&mut self, sent: &[u8]) -> Result<(), ProgramError> {
-        let file = postcard::from_bytes(sent);
+        let file = binary::decode(sent);
         let file = file.map_err(|error| ProgramError::new(format!("columns of a map: {error}")))?;
         self.add(file)
     }

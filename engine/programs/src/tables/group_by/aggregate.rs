@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use vivat_mapreduce::{DecodeError, Value};
+use vivat_shared::binary;
 
 use super::extreme::Extreme;
 use crate::tables::table::exact::{Exact, spread};
@@ -420,13 +421,13 @@ pub(super) enum GroupView<'a> {
 fn write(group: &Group, out: &mut Vec<u8>) {
     // Encoding cannot fail, because all parts of a group have a known length and a `Vec` accepts
     // all bytes. If it did fail, the missing bytes would not decode.
-    if let Ok(encoded) = postcard::to_extend(group, std::mem::take(out)) {
-        *out = encoded;
+    if postcard::to_extend(group, out).is_err() {
+        out.clear();
     }
 }
 
 fn read(bytes: &[u8]) -> Option<Group> {
-    postcard::from_bytes(bytes).ok()
+    binary::decode(bytes).ok()
 }
 
 impl Value for Group {

@@ -243,12 +243,12 @@ mod tests {
     fn date_that_was_sent_to_a_reduce_is_still_ordered_by_time() {
         let mut least = Extreme::None;
         least.take_text(b"2.1.2026", Ordering::Less);
-        let sent = postcard::to_allocvec(&least).expect("it is encoded");
+        let sent = postcard::to_vec(&least).expect("it is encoded");
         assert_eq!(
             sent, b"\x03\x082.1.2026",
             "workers of earlier versions read this"
         );
-        let mut read: Extreme = postcard::from_bytes(&sent).expect("it is decoded");
+        let mut read: Extreme = vivat_shared::binary::decode(&sent).expect("it is decoded");
         read.take_text(b"01.02.2026", Ordering::Less);
         assert_eq!(read, least);
         read.take_text(b"31.12.2025", Ordering::Less);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use vivat_shared::binary;
 use vivat_shared::caller::Caller;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::{DatasetId, JobId};
@@ -37,7 +38,7 @@ pub(super) fn apply(
     if let Trigger::After(followed) = &spec.trigger {
         check_followed(state, &context.caller, &former, followed)?;
     }
-    let spec_bytes = postcard::experimental::serialized_size(spec).unwrap_or(usize::MAX) as u64;
+    let spec_bytes = binary::size(spec) as u64;
     check_quota(state, owner.as_ref(), name, spec_bytes)?;
     let syntax = Syntax::at(state.level);
     let has_new_times = is_new

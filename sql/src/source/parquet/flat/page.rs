@@ -131,7 +131,8 @@ impl DataPage {
                 ..
             } => {
                 split(&mut bytes, rep_levels_byte_len as usize)?;
-                Some(split(&mut bytes, def_levels_byte_len as usize)?).filter(|_| is_nullable)
+                let levels = split(&mut bytes, def_levels_byte_len as usize)?;
+                is_nullable.then_some(levels)
             }
             Page::DataPage { .. } | Page::DictionaryPage { .. } => return Err(unlisted()),
         };
