@@ -40,8 +40,8 @@ fn not_installed(package: &str) -> Option<PathBuf> {
 
 fn find_or_install(package: &str, program: &str) -> Option<PathBuf> {
     let exe = std::env::current_exe().ok()?;
-    // Tests are in `target/debug/deps`, whatever the first folder is called.
-    let target = exe.ancestors().nth(3)?;
+    // Tests are in `target/debug/build/PACKAGE/HASH/out`, whatever the first folder is called.
+    let target = exe.ancestors().nth(6)?;
     let name: String = package.chars().take_while(|c| !"=[".contains(*c)).collect();
     let venv = target.join(&name);
     let program = venv.join("bin").join(program);
