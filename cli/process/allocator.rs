@@ -1,26 +1,39 @@
 //! Settings of the allocator.
 
-use std::ffi::OsString;
+use std::ffi::{OsString, c_long};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use mimalloc::sys::{mi_option_allow_thp, mi_option_arena_purge_mult};
+use mimalloc::sys::{
+    mi_option_allow_thp, mi_option_arena_purge_immediate_size, mi_option_arena_purge_mult,
+    mi_option_t,
+};
 
 /// How long freed pages are kept, in milliseconds; read once, before `main`.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
+const LARGE_BLOCK_KIB: c_long = 4 << 10;
 
 /// Makes the allocator release all freed memory after [`PURGE_DELAY`]. By default it waits four
-/// times as long, and keeps every free range that is smaller than a huge page. A variable of the
-/// environment still wins.
+/// times as long, and keeps every free range that is smaller than a huge page.
 pub fn release_freed_memory_on_time() {
-    let options = [
-        ("MIMALLOC_ARENA_PURGE_MULT", mi_option_arena_purge_mult),
-        ("MIMALLOC_ALLOW_THP", mi_option_allow_thp),
-    ];
-    for (variable, option) in options {
-        if std::env::var_os(variable).is_none() {
-            mimalloc::option_set(option, 1);
-        }
+    set_default("MIMALLOC_ARENA_PURGE_MULT", mi_option_arena_purge_mult, 1);
+    set_default("MIMALLOC_ALLOW_THP", mi_option_allow_thp, 1);
+}
+
+/// Makes a worker release large blocks without a delay. Otherwise the next task fills new ones
+/// before those of the last task are gone, which takes a quarter more memory.
+pub fn release_large_blocks_at_once() {
+    set_default(
+        "MIMALLOC_ARENA_PURGE_IMMEDIATE_SIZE",
+        mi_option_arena_purge_immediate_size,
+        LARGE_BLOCK_KIB,
+    );
+}
+
+/// Sets an option of this process alone, unless its variable has set it.
+fn set_default(variable: &str, option: mi_option_t, value: c_long) {
+    if std::env::var_os(variable).is_none() {
+        mimalloc::option_set(option, value);
     }
 }
 
