@@ -2,7 +2,7 @@
 
 files.py each DIR        10,000 files beside GNU parallel, and --reuse over 100,000
 files.py identity DIR    1 GiB of Parquet to Parquet, beside Ray Data and Dask
-files.py embed DIR       3,000 paragraphs beside two plain processes and Ray Data; kills a leader
+files.py embed DIR       3,000 paragraphs beside two plain processes; kills a leader
 
 With VIVAT_BENCH_TINY=1 the inputs are tiny, and a stub replaces the model.
 """
@@ -104,25 +104,6 @@ def embed_plain() -> None:
         pool.map(embed_share, range(SLOTS), 1)
 
 
-def with_ray(folder: str, function: Any, **options: Any) -> None:
-    # Without clusters, Ray binds to loopback, also on Linux. Otherwise it replaces even an explicit
-    # 127.0.0.1 with the machine's address. It reads this when it is imported.
-    os.environ.update(RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER="0", RAY_USAGE_STATS_ENABLED="0")
-    import ray
-
-    ray.init("local", num_cpus=SLOTS, include_dashboard=False)
-    table = ray.data.read_parquet(
-        os.path.abspath(folder), override_num_blocks=len(os.listdir(folder))
-    )
-    made = table.map_batches(function, batch_format="pyarrow", **options)
-    made.write_parquet(os.path.abspath("out"))
-
-
-def embed_ray() -> None:
-    # Actors with a whole core each would leave none for reading and writing.
-    with_ray("docs", Embed, batch_size=BATCH, concurrency=SLOTS, num_cpus=0)
-
-
 def identity_vivat() -> None:
     import vivat
 
@@ -130,7 +111,17 @@ def identity_vivat() -> None:
 
 
 def identity_ray() -> None:
-    with_ray("rows", lambda batch: batch)
+    # Without clusters, Ray binds to loopback, also on Linux. Otherwise it replaces even an explicit
+    # 127.0.0.1 with the machine's address. It reads this when it is imported.
+    os.environ.update(RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER="0", RAY_USAGE_STATS_ENABLED="0")
+    import ray
+
+    ray.init("local", num_cpus=SLOTS, include_dashboard=False)
+    table = ray.data.read_parquet(
+        os.path.abspath("rows"), override_num_blocks=len(os.listdir("rows"))
+    )
+    made = table.map_batches(lambda batch: batch, batch_format="pyarrow")
+    made.write_parquet(os.path.abspath("out"))
 
 
 def identity_dask() -> None:
@@ -285,7 +276,7 @@ def embed() -> None:
         try:
             line = next(line for line in dev.stdout or () if line.startswith("export "))
             os.environ.update(re.findall(r"(\w+)=(\S+)", line))
-            sides = {"vivat": side(embed_vivat), "plain": side(embed_plain), "ray": side(embed_ray)}
+            sides = {"vivat": side(embed_vivat), "plain": side(embed_plain)}
             compare(sides, answer, kill_leader, goal=1.1)
         finally:
             dev.terminate()
