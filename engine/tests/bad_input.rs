@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
+use std::assert_matches;
 use std::fs::File;
 use std::io::Write;
 use std::path::PathBuf;
@@ -148,10 +149,7 @@ fn a_longer_file_in_the_place_of_the_planned_one_is_a_changed_input() {
     std::fs::rename(&path, bench.path("input")).unwrap();
     let error = bench.map_all(&Runner::new(Resizes { path, bytes: None }));
     let cause = error.unwrap_err().cause();
-    assert!(
-        matches!(cause, FailureCause::InputChanged { .. }),
-        "{cause}"
-    );
+    assert_matches!(cause, FailureCause::InputChanged { .. });
 }
 
 #[test]

@@ -6,6 +6,7 @@
 
 mod common;
 
+use std::assert_matches;
 use std::io::Write;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -143,20 +144,15 @@ fn record_that_is_nearly_nothing_packed_is_refused_before_it_fills_the_memory() 
         ] {
             let (refused, bytes) = memory.of_map(name, &bomb, format);
             let error = refused.unwrap_err();
-            assert!(
-                matches!(
-                    &error,
-                    EngineError::BadInput {
-                        problem: InputProblem::RecordUnpacked { offset: 0, .. },
-                        ..
-                    }
-                ),
+            assert_matches!(
+                &error,
+                EngineError::BadInput {
+                    problem: InputProblem::RecordUnpacked { offset: 0, .. },
+                    ..
+                },
                 "{name} {format}: {error}"
             );
-            assert!(
-                matches!(error.cause(), FailureCause::InvalidInput { .. }),
-                "{error}"
-            );
+            assert_matches!(error.cause(), FailureCause::InvalidInput { .. }, "{error}");
             assert!(bytes < 256 * MIB, "{name} {format}: {bytes}");
         }
     }

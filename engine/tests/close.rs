@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io::Read;
 
@@ -189,8 +190,5 @@ fn answer_out_of_its_bounds_fails_the_task_with_words_for_its_author() {
 
 #[test]
 fn cancelled_task_closes_nothing() {
-    assert!(matches!(
-        close(Vec::new(), &[]),
-        Err(EngineError::Cancelled)
-    ));
+    assert_matches!(close(Vec::new(), &[]), Err(EngineError::Cancelled));
 }

@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
+use std::assert_matches;
 use std::io::Write;
 
 use flate2::write::GzEncoder;
@@ -104,13 +105,13 @@ fn formats_mean_the_text_and_not_its_compressed_form() {
         let mut cut_short = bench(name, &compress(b"onceupo"));
         cut_short.format = InputFormat::Fixed(4);
         let error = map(&cut_short).unwrap_err();
-        assert!(matches!(
+        assert_matches!(
             error,
             EngineError::BadInput {
                 problem: InputProblem::RecordCutShort { bytes: 3, .. },
                 ..
             }
-        ));
+        );
     }
 }
 
@@ -140,10 +141,7 @@ fn file_that_is_cut_anywhere_is_invalid() {
             let EngineError::BadInput { problem, .. } = error else {
                 panic!("{name} {kept}");
             };
-            assert!(
-                matches!(problem, InputProblem::Truncated { .. }),
-                "{kept}: {problem}"
-            );
+            assert_matches!(problem, InputProblem::Truncated { .. }, "{kept}: {problem}");
         }
     }
 }

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 
@@ -298,10 +299,7 @@ fn compressed_files_are_read_whole_with_their_header() {
 
 fn refusal(text: &[u8]) -> String {
     let cause = run("x.csv", text, 5).unwrap_err().cause();
-    assert!(
-        matches!(cause, FailureCause::InvalidInput { .. }),
-        "{cause}"
-    );
+    assert_matches!(cause, FailureCause::InvalidInput { .. });
     cause.to_string()
 }
 

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
+use std::assert_matches;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
@@ -125,8 +126,9 @@ fn every_flipped_byte_of_a_run_is_noticed() {
         for flip in [0x01, 0x80] {
             let mut bad = good.clone();
             bad[at] ^= flip;
-            assert!(
-                matches!(read(&bad), Err(SegmentError::Damaged { .. })),
+            assert_matches!(
+                read(&bad),
+                Err(SegmentError::Damaged { .. }),
                 "byte {at} of {}",
                 good.len()
             );
@@ -191,27 +193,25 @@ fn a_run_cut_anywhere_is_noticed() {
         .chain([good.len() - 40, good.len() - 1])
     {
         let cut = read(&good[..length]);
-        assert!(
-            matches!(
-                cut,
-                Err(SegmentError::Damaged {
-                    damage: Damage::Truncated,
-                    ..
-                })
-            ),
+        assert_matches!(
+            cut,
+            Err(SegmentError::Damaged {
+                damage: Damage::Truncated,
+                ..
+            }),
             "{length} of {}",
             good.len()
         );
     }
     let mut longer = good;
     longer.push(0);
-    assert!(matches!(
+    assert_matches!(
         read(&longer),
         Err(SegmentError::Damaged {
             damage: Damage::Trailing,
             ..
         })
-    ));
+    );
 }
 
 #[test]
@@ -244,10 +244,7 @@ fn a_file_of_a_newer_format_is_named_as_such_whatever_follows_its_version() {
     ] {
         std::fs::write(&path, [b"VIVATSEG\x09\0\0\0", rest].concat()).unwrap();
         let refused = SegmentFile::open(&path).unwrap_err();
-        assert!(
-            matches!(refused, SegmentError::NewerFormat { found: 9, known: 1 }),
-            "{refused}"
-        );
+        assert_matches!(refused, SegmentError::NewerFormat { found: 9, known: 1 });
     }
 }
 

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
+use std::assert_matches;
+
 use crate::common::{Bench, Join, in_memory, stored};
 use vivat_engine::{EngineError, MapReport, Runner};
 use vivat_mapreduce::{
@@ -161,10 +163,7 @@ fn record_that_fails_for_what_came_before_it_is_skipped_after_two_failures() {
     assert_eq!(report.skipped.len(), 1);
     assert_eq!(report.skipped[0].bytes, b"third c\n");
     let (_, report) = mapped("third a\nthird b\nx\nthird c\nthird d\n", 1);
-    assert!(
-        matches!(report, Err(EngineError::Program { .. })),
-        "{report:?}"
-    );
+    assert_matches!(report, Err(EngineError::Program { .. }));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use crate::common::{self, Bench, ByFirstByte, in_memory, stored};
@@ -158,8 +159,9 @@ fn a_damaged_source_is_named_by_its_map_directly_and_in_a_pass() {
         bytes[last] ^= 1;
         sources[2] = in_memory(2, bytes);
         let error = bench.reduce(&PLAIN, 0, sources).unwrap_err();
-        assert!(
-            matches!(error, EngineError::Segment { map: 2, .. }),
+        assert_matches!(
+            error,
+            EngineError::Segment { map: 2, .. },
             "{count}: {error}"
         );
     }
@@ -168,10 +170,7 @@ fn a_damaged_source_is_named_by_its_map_directly_and_in_a_pass() {
     let data = SegmentData::in_file(path, 0, 9);
     sources[1] = SegmentSource { map: 1, data };
     let error = bench.reduce(&PLAIN, 0, sources).unwrap_err();
-    assert!(
-        matches!(error, EngineError::Segment { map: 1, .. }),
-        "{error}"
-    );
+    assert_matches!(error, EngineError::Segment { map: 1, .. });
 }
 
 #[test]
@@ -188,17 +187,11 @@ fn an_input_of_another_size_or_time_is_refused() {
     let mut bench = Bench::new(b"a\n");
     bench.modify(1);
     let error = bench.map_all(&PLAIN).unwrap_err();
-    assert!(
-        matches!(error.cause(), FailureCause::InputChanged { .. }),
-        "{error}"
-    );
+    assert_matches!(error.cause(), FailureCause::InputChanged { .. }, "{error}");
     bench.modify(-1);
     bench.file.bytes += 1;
     let error = bench.map_all(&PLAIN).unwrap_err();
-    assert!(
-        matches!(error.cause(), FailureCause::InputChanged { .. }),
-        "{error}"
-    );
+    assert_matches!(error.cause(), FailureCause::InputChanged { .. }, "{error}");
 }
 
 #[test]
@@ -209,13 +202,13 @@ fn an_input_that_changes_while_it_is_read_is_refused() {
     let EngineError::BadInput { problem, .. } = error else {
         panic!("{error}");
     };
-    assert!(matches!(
+    assert_matches!(
         problem,
         InputProblem::SizeChanged {
             planned: 6,
             found: 9
         }
-    ));
+    );
     assert!(!bench.path("segment-0").exists());
 }
 
@@ -281,10 +274,7 @@ fn a_full_disk_is_a_full_disk() {
     let error = bench
         .reduce_into(&PLAIN, vec![source], &mut &full)
         .unwrap_err();
-    assert!(
-        matches!(error.cause(), FailureCause::DiskFull { .. }),
-        "{error}"
-    );
+    assert_matches!(error.cause(), FailureCause::DiskFull { .. }, "{error}");
 }
 
 #[test]
@@ -292,13 +282,13 @@ fn a_cancelled_task_stops() {
     let bench = Bench::new(b"a\nb\n");
     bench.cancel.cancel();
     let error = bench.map_all(&PLAIN).unwrap_err();
-    assert!(matches!(error, EngineError::Cancelled), "{error}");
+    assert_matches!(error, EngineError::Cancelled);
     assert!(!bench.path("segment-0").exists());
     let bench = Bench::new(b"");
     let sources = many_sources(&bench, 3_000);
     bench.cancel.cancel();
     let error = bench.reduce(&PLAIN, 0, sources).unwrap_err();
-    assert!(matches!(error, EngineError::Cancelled), "{error}");
+    assert_matches!(error, EngineError::Cancelled);
 }
 
 #[test]
@@ -330,10 +320,7 @@ fn fixed_records_and_whole_files_belong_to_one_split_each() {
     assert_eq!(sizes, [1, 0, 1, 0, 1, 0]);
     bench.format = InputFormat::Fixed(4);
     let cause = bench.map_all(&PLAIN).unwrap_err().cause();
-    assert!(
-        matches!(cause, FailureCause::InvalidInput { .. }),
-        "{cause}"
-    );
+    assert_matches!(cause, FailureCause::InvalidInput { .. });
     bench.format = InputFormat::WholeFile;
     let whole = bench.map(&PLAIN, 0, 2, 0..3).unwrap();
     assert_eq!(whole.counters[counters::MAP_INPUT_RECORDS], 1);
@@ -356,7 +343,7 @@ fn checksum_of_a_map_depends_on_its_records_and_not_on_memory_or_compression() {
         bench.map_all(&PLAIN).unwrap()
     };
     let usual = report(&lines, |_| {}).digest;
-    assert!(matches!(usual, MapDigest::Checksum(_)), "{usual:?}");
+    assert_matches!(usual, MapDigest::Checksum(_));
     let spilled = report(&lines, |bench| bench.memory_bytes = 256 * 1024);
     assert!(spilled.counters["map.spills"] > 0, "{:?}", spilled.counters);
     assert_eq!(spilled.digest, usual);

@@ -171,6 +171,8 @@ pub enum ConfigError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn config() -> MasterConfig {
@@ -187,10 +189,7 @@ mod tests {
     fn lease_that_three_heartbeats_fill_is_refused() {
         let mut config = config();
         config.lease = Duration::from_secs(3);
-        assert!(matches!(
-            config.validate(),
-            Err(ConfigError::LeaseTooShort { .. })
-        ));
+        assert_matches!(config.validate(), Err(ConfigError::LeaseTooShort { .. }));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Machines and people without an identity join by a token or by the party's password, and in
 //! no other way.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -147,7 +148,7 @@ fn tokens_that_are_wrong_expired_used_up_revoked_or_foreign_let_nobody_in() {
     ];
     for (token, says, verdict) in &cases {
         let (code, message) = refused(&cluster, "thief", &["--join", token, "--id", "thief"]);
-        assert!(matches!(code, Some(2 | 6)), "{says}: {message}");
+        assert_matches!(code, Some(2 | 6), "{says}: {message}");
         assert!(message.contains(says), "{says}: {message}");
         if let Some(verdict) = verdict {
             let name = format!("joinings_total{{verdict=\"{verdict}\"}}");

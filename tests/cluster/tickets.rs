@@ -1,6 +1,7 @@
 //! Workers don't ask the masters about each request. Still, they give blocks only to clients
 //! and workers with a ticket from the leader, and nothing to identities that were revoked.
 
+use std::assert_matches;
 use std::fs;
 use std::time::{Duration, Instant};
 
@@ -369,7 +370,7 @@ fn worker_of_a_pipeline_passes_a_block_on_with_its_own_ticket_alone() {
         let written = lent.send(client, begin).expect("alice may write");
         written.workers.len()
     });
-    assert!(matches!(written, [1, 2] | [2, 1]), "{written:?}");
+    assert_matches!(written, [1, 2] | [2, 1]);
 }
 
 #[test]
@@ -560,10 +561,7 @@ fn workers_refuse_who_was_shut_out_until_it_is_let_in_again() {
         loop {
             let read = lent.read(OTHER, &ticket);
             let code = read.as_ref().err().map(Status::code);
-            assert!(
-                matches!(code, None | Some(Code::PermissionDenied)),
-                "{read:?}"
-            );
+            assert_matches!(code, None | Some(Code::PermissionDenied), "{read:?}");
             if code.is_some() == is_refused {
                 break;
             }

@@ -1,5 +1,6 @@
 //! A worker that still runs after its registration expired: its late reports and its files.
 
+use std::assert_matches;
 use std::fs;
 use std::time::Duration;
 
@@ -103,10 +104,7 @@ fn assert_refused(cluster: &Cluster, zombie: WorkerEpoch, map: AttemptId) {
         call.await.map(|answer| answer.into_inner())
     });
     let refusal = answer.as_ref().err().and_then(ClientError::detail);
-    assert!(
-        matches!(refusal, Some(Kind::StaleEpoch(_))),
-        "S4: {answer:?}"
-    );
+    assert_matches!(refusal, Some(Kind::StaleEpoch(_)), "S4: {answer:?}");
 }
 
 /// Checks that no files of an ended job are left on any worker or beside its output.

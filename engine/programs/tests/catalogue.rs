@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use vivat_programs::{
@@ -169,7 +170,7 @@ fn names_that_are_taken_or_cannot_be_typed_are_refused() {
     assert_eq!(refused(&[own("x"), own("x")]), taken("x"));
     for name in ["", "two words", "a/b", "job.toml"] {
         let error = refused(&[own(name)]);
-        assert!(matches!(error, RegisterError::BadName { .. }), "{name}");
+        assert_matches!(error, RegisterError::BadName { .. }, "{name}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
+use std::assert_matches;
 use std::fmt::Write;
 
 use crate::common::{Inputs, Shape, adversarial};
@@ -205,10 +206,7 @@ fn refusal(text: &[u8], parameters: &[(&str, &str)]) -> String {
         .try_run("group-by", parameters, ONE)
         .unwrap_err();
     let cause = error.cause();
-    assert!(
-        matches!(cause, FailureCause::InvalidInput { .. }),
-        "{cause}"
-    );
+    assert_matches!(cause, FailureCause::InvalidInput { .. });
     cause.to_string()
 }
 

@@ -142,6 +142,7 @@ fn is_same(before: &Metadata, now: &Metadata) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::fs::Permissions;
     use std::os::unix::fs::{PermissionsExt, symlink};
     use std::path::Path;
@@ -265,6 +266,6 @@ mod tests {
         let (kept, planned) = kept(&path);
         kept.open(&planned).unwrap();
         fs::remove_file(&path).unwrap();
-        assert!(matches!(kept.open(&planned), Err(InputError::Io(_))));
+        assert_matches!(kept.open(&planned), Err(InputError::Io(_)));
     }
 }

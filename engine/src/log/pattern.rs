@@ -163,6 +163,8 @@ fn expression(pattern: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -194,17 +196,8 @@ mod tests {
 
     #[test]
     fn pattern_without_fields_is_refused() {
-        assert!(matches!(
-            LogPattern::new("a $ b"),
-            Err(PatternError::NoField)
-        ));
-        assert!(matches!(
-            LogPattern::new("(?<a"),
-            Err(PatternError::Regex(_))
-        ));
-        assert!(matches!(
-            LogPattern::new("$a $a"),
-            Err(PatternError::Regex(_))
-        ));
+        assert_matches!(LogPattern::new("a $ b"), Err(PatternError::NoField));
+        assert_matches!(LogPattern::new("(?<a"), Err(PatternError::Regex(_)));
+        assert_matches!(LogPattern::new("$a $a"), Err(PatternError::Regex(_)));
     }
 }

@@ -293,6 +293,8 @@ pub fn stopped() -> RemoteError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn generic(text: &str) -> object_store::Error {
@@ -312,7 +314,7 @@ mod tests {
         };
         assert_eq!(conflict("BlobAlreadyExists"), RemoteError::Taken);
         let race = conflict("ConditionalRequestConflict");
-        assert!(matches!(race, RemoteError::Temporary { .. }), "{race}");
+        assert_matches!(race, RemoteError::Temporary { .. });
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Tests of the files of secrets.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::symlink;
 
@@ -64,15 +65,12 @@ fn job_gets_the_variables_of_its_owners_secrets_that_have_no_urls() {
         variables("lake", "ada"),
         Ok([("TOKEN".into(), "hunter2".into())].into())
     );
-    assert!(matches!(
-        variables("other", "ada"),
-        Err(SecretError::Clash { .. })
-    ));
+    assert_matches!(variables("other", "ada"), Err(SecretError::Clash { .. }));
     for stranger in ["bob", ""] {
-        assert!(matches!(
+        assert_matches!(
             variables("lake", stranger),
             Err(SecretError::Unavailable { .. })
-        ));
+        );
     }
     assert!(!format!("{secrets:?}").contains("hunter2"));
 }

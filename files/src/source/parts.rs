@@ -101,6 +101,7 @@ pub fn part_of(path: &str) -> Option<(&str, u32)> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::fs;
     use std::os::unix::fs::symlink;
 
@@ -126,7 +127,7 @@ mod tests {
             completed.map(|()| file.header)
         };
         let refused = header(Parts::within(&rules)).unwrap_err();
-        assert!(matches!(refused, FailureCause::InputUnreadable { .. }));
+        assert_matches!(refused, FailureCause::InputUnreadable { .. });
         assert!(!header(Parts::default()).unwrap().is_empty());
     }
 

@@ -1,5 +1,6 @@
 //! Tests edge cases of planning.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -67,10 +68,8 @@ fn brackets_in_the_directory_where_the_user_stands_are_no_glob() {
     let found = list(&[typed(&stands, "*.txt")]).unwrap();
     assert_eq!(found[0].path, stands.join("a.txt").to_str().unwrap());
     assert_eq!(found.len(), 1);
-    assert!(matches!(
-        displays(&[typed(&stands, "b.txt")]),
-        Err(FailureCause::InputNotFound { path }) if path == "b.txt"
-    ));
+    assert_matches!(displays(&[typed(&stands, "b.txt")]),
+        Err(FailureCause::InputNotFound { path }) if path == "b.txt");
 }
 
 #[test]
@@ -87,10 +86,10 @@ fn what_cannot_be_input_is_told_by_its_kind() {
     let mut mkfifo = std::process::Command::new("mkfifo");
     let made = mkfifo.arg(temp.path().join("pipe")).status().unwrap();
     assert!(made.success());
-    assert!(matches!(cause("pipe"), FailureCause::InvalidInput { .. }));
+    assert_matches!(cause("pipe"), FailureCause::InvalidInput { .. });
     let name = std::ffi::OsStr::from_bytes(b"caf\xe9.log");
     fs::write(temp.path().join(name), "x").unwrap();
-    assert!(matches!(cause("*.log"), FailureCause::InvalidInput { .. }));
+    assert_matches!(cause("*.log"), FailureCause::InvalidInput { .. });
 }
 
 #[test]
@@ -116,10 +115,8 @@ fn directory_stands_for_the_files_in_it_but_not_for_markers_and_hidden_ones() {
     assert_eq!(within.unwrap(), ["./1.txt", "./2.txt"]);
     fs::create_dir(temp.path().join("empty")).unwrap();
     fs::write(temp.path().join("empty/_SUCCESS"), "").unwrap();
-    assert!(matches!(
-        displays(&[typed(temp.path(), "empty")]),
-        Err(FailureCause::InputNotFound { path }) if path.starts_with("empty: ")
-    ));
+    assert_matches!(displays(&[typed(temp.path(), "empty")]),
+        Err(FailureCause::InputNotFound { path }) if path.starts_with("empty: "));
 }
 
 #[test]
@@ -141,10 +138,8 @@ fn links_are_followed_and_those_that_lead_back_are_not() {
         );
     }
     symlink(at("nowhere"), at("data/dead")).unwrap();
-    assert!(matches!(
-        displays(&[typed(temp.path(), "data")]),
-        Err(FailureCause::InputNotFound { path }) if path.starts_with("data/dead: a link")
-    ));
+    assert_matches!(displays(&[typed(temp.path(), "data")]),
+        Err(FailureCause::InputNotFound { path }) if path.starts_with("data/dead: a link"));
 }
 
 #[test]
@@ -164,10 +159,8 @@ fn pattern_takes_files_and_of_a_result_its_parts() {
     let markers = ["counts/_SUCCESS", "counts/_manifest.json", "counts/_notes"];
     assert_eq!(found("counts/_*").unwrap(), markers);
     assert_eq!(found("counts/_SUCCESS").unwrap(), ["counts/_SUCCESS"]);
-    assert!(matches!(
-        found("counts/old*"),
-        Err(FailureCause::InputNotFound { path }) if path.contains("counts/old*/**")
-    ));
+    assert_matches!(found("counts/old*"),
+        Err(FailureCause::InputNotFound { path }) if path.contains("counts/old*/**"));
 }
 
 #[test]

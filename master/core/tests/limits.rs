@@ -1,5 +1,7 @@
 //! Tests of limits that need more submissions than a script can hold.
 
+use std::assert_matches;
+
 use vivat_core::command::{Command, Proposal, Rejection, Reply};
 use vivat_core::limits::{EARLY_REDUCES_PER_SLOT, OWNER_JOBS_ACTIVE_MAX, SPEC_BYTES_MAX};
 use vivat_core::{Level, State, apply, invariants};
@@ -58,22 +60,16 @@ fn submissions_are_refused_when_specifications_fill_their_part_of_the_state() {
     }
     assert!(accepted > fit * 9 / 10, "only {accepted} were accepted");
     let refused = submit(&mut state, accepted);
-    assert!(
-        matches!(refused, Reply::Rejected(Rejection::Limit { .. })),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Reply::Rejected(Rejection::Limit { .. }));
     // A repeated submission gets its answer even when the state is full (S5).
     let again = submit(&mut state, 0);
-    assert!(
-        matches!(again, Reply::Job { created: false, .. }),
-        "{again:?}"
-    );
+    assert_matches!(again, Reply::Job { created: false, .. });
     // A job's specification still counts after its end, until the job is forgotten.
     one(&mut state, Command::CancelJob { job: JobId(1) });
-    assert!(matches!(submit(&mut state, accepted), Reply::Rejected(_)));
+    assert_matches!(submit(&mut state, accepted), Reply::Rejected(_));
     one(&mut state, Command::ForgetJob { job: JobId(1) });
     let room = submit(&mut state, accepted);
-    assert!(matches!(room, Reply::Job { created: true, .. }), "{room:?}");
+    assert_matches!(room, Reply::Job { created: true, .. });
     assert_eq!(invariants::check(&state), []);
 }
 
@@ -91,15 +87,12 @@ fn submissions_of_one_owner_are_refused_while_those_of_others_are_accepted() {
     };
     for number in 0..OWNER_JOBS_ACTIVE_MAX {
         let accepted = submit(alice, number);
-        assert!(matches!(accepted, Reply::Job { .. }), "{accepted:?}");
+        assert_matches!(accepted, Reply::Job { .. });
     }
     let refused = submit(alice, OWNER_JOBS_ACTIVE_MAX);
-    assert!(
-        matches!(refused, Reply::Rejected(Rejection::Limit { .. })),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Reply::Rejected(Rejection::Limit { .. }));
     let accepted = submit(bob, 0);
-    assert!(matches!(accepted, Reply::Job { .. }), "{accepted:?}");
+    assert_matches!(accepted, Reply::Job { .. });
     // After one of the owner's jobs has ended, another one is accepted.
     let cancel = Command::CancelJob { job: JobId(1) };
     assert_eq!(by(&mut state, alice, cancel), Reply::Done);
@@ -108,7 +101,7 @@ fn submissions_of_one_owner_are_refused_while_those_of_others_are_accepted() {
         spec: build::spec(&[].into()),
     };
     let accepted = by(&mut state, alice, submit);
-    assert!(matches!(accepted, Reply::Job { .. }), "{accepted:?}");
+    assert_matches!(accepted, Reply::Job { .. });
 }
 
 /// Returns how many of 1,100 maps are granted to a worker with one slot.

@@ -1,5 +1,7 @@
 //! The limit on an owner's slots (S26), and how limits are stored.
 
+use std::assert_matches;
+
 use vivat_core::command::{Command, Grant, Proposal, Rejection, Reply};
 use vivat_core::limits::LIMITED_OWNERS_MAX;
 use vivat_core::{LastTurns, SpareSlot};
@@ -190,7 +192,7 @@ fn limits_need_their_level_and_an_admin_and_have_a_bound() {
         callers: [].into(),
     };
     let applied = vivat_core::apply(&mut runner.state().clone(), 100, &proposal);
-    assert!(matches!(
+    assert_matches!(
         applied.replies[LIMITED_OWNERS_MAX - 1..],
         [
             Reply::Done,
@@ -198,7 +200,7 @@ fn limits_need_their_level_and_an_admin_and_have_a_bound() {
             Reply::Done,
             Reply::Done
         ]
-    ));
+    );
 }
 
 /// The released autoscaler would add workers for them, and it never removes any.

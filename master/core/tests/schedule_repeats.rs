@@ -1,5 +1,7 @@
 //! Gaps of schedules, and repeats that append nothing twice (S28).
 
+use std::assert_matches;
+
 use vivat_core::LivenessView;
 use vivat_core::blocked_runs::Waits;
 use vivat_core::command::{Command, ScheduleCommand};
@@ -144,7 +146,7 @@ fn repeat_spares_each_follower_that_has_appended() {
 
     let first = runner.state().schedules().get("a").unwrap();
     let remarks = run_remarks(runner.state(), first, 10_000);
-    assert!(matches!(&remarks[..], [only] if only.starts_with("`c` will not run")));
+    assert_matches!(&remarks[..], [only] if only.starts_with("`c` will not run"));
     runner.check("run a 10 k", "job-4, created");
     leave_out_inputs(&mut runner, "job-4");
     runner.check("wake b 10", "job-5, created");
@@ -383,9 +385,9 @@ fn run_is_blocked_after_a_quarter_of_an_hour_without_workers() {
         assert_eq!(waits.update(runner.state(), &nobody, age_ms), []);
     }
     let commands = waits.update(runner.state(), &nobody, BLOCKED_AFTER_MS + 5);
-    assert!(matches!(&commands[..], [Command::Schedule {
+    assert_matches!(&commands[..], [Command::Schedule {
         command: ScheduleCommand::NoteBlocked { reason: Some(reason), .. }, ..
-    }] if reason.contains("start a worker")));
+    }] if reason.contains("start a worker"));
 
     runner.check("note-blocked a job-1 reason=alone", "job-2 ended");
     assert_eq!(report(&runner, "a").blocked_by.as_deref(), Some("alone"));

@@ -9,6 +9,7 @@
     reason = "a script that cannot be read is a failed test"
 )]
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -356,13 +357,8 @@ fn snapshot_of_a_former_format_is_refused_by_its_version() {
     for version in [2, 3, 4, 5, 6, 7] {
         let bytes = bytes_of(&fs::read_to_string(golden(version)).unwrap());
         let refused = decode(&bytes).unwrap_err();
-        assert!(
-            matches!(
-                refused,
-                SnapshotError::Version { found, supported: 10 } if found == version
-            ),
-            "{refused}"
-        );
+        assert_matches!(refused,
+                SnapshotError::Version { found, supported: 10 } if found == version);
     }
 }
 
@@ -385,7 +381,7 @@ fn snapshot_of_a_later_release_is_refused_with_the_version_that_reads_it() {
     later[8] = 11;
     later[13..18].copy_from_slice(b"9.8.7");
     let refused = decode(&later).unwrap_err();
-    assert!(matches!(refused, SnapshotError::Newer { found: 11, .. }));
+    assert_matches!(refused, SnapshotError::Newer { found: 11, .. });
     assert!(refused.to_string().contains("vivat 9.8.7"), "{refused}");
 }
 

@@ -306,6 +306,8 @@ pub(super) fn unproposed(error: &ProposeError) -> LeaderError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use vivat_shared::ids::{Epoch, JobId, WorkerEpoch, WorkerId};
 
     use super::*;
@@ -341,10 +343,7 @@ mod tests {
             offers.take_while(Result::is_ok).count()
         };
         assert_eq!(accepted(Share::Half, 1), QUEUE_REQUESTS_MAX / 2);
-        assert!(matches!(
-            offer(Share::Half, 1),
-            Err(LeaderError::Overloaded { .. })
-        ));
+        assert_matches!(offer(Share::Half, 1), Err(LeaderError::Overloaded { .. }));
         assert_eq!(accepted(Share::Whole, 1), QUEUE_REQUESTS_MAX / 2);
     }
 
@@ -371,7 +370,7 @@ mod tests {
         let answer = proposer
             .propose(&Caller::Local, vec![command(1)], Share::Whole)
             .await;
-        assert!(matches!(answer, Err(LeaderError::Overloaded { .. })));
+        assert_matches!(answer, Err(LeaderError::Overloaded { .. }));
     }
 
     #[test]
@@ -401,9 +400,9 @@ mod tests {
             term: 1,
             reason: "x".repeat(ENTRY_BYTES_MAX),
         };
-        assert!(matches!(
+        assert_matches!(
             cut(&Caller::Local, vec![command]),
             Err(LeaderError::TooLarge { .. })
-        ));
+        );
     }
 }

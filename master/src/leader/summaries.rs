@@ -237,6 +237,8 @@ fn make(raft: &raft::Handle, key: SummaryKey, age_ms: u64) -> Option<CachedSumma
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use vivat_core::State;
     use vivat_core::command::{Command, Proposal};
     use vivat_shared::job::{InputPattern, JobSpec, OutputLocation, StepSpec, Visibility};
@@ -304,7 +306,7 @@ mod tests {
         let summaries = Summaries::new();
         let first = summaries.take_turn().await.expect("nobody else is there");
         let refused = summaries.take_turn().await;
-        assert!(matches!(refused, Err(LeaderError::Overloaded { .. })));
+        assert_matches!(refused, Err(LeaderError::Overloaded { .. }));
         drop(first);
         assert!(summaries.take_turn().await.is_ok());
     }

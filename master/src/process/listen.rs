@@ -146,6 +146,8 @@ fn advertised(local: SocketAddr, advertise: Option<&str>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -164,9 +166,7 @@ mod tests {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = taken.local_addr().unwrap().to_string();
         let refused = bind(&Listen::Address(address.clone()), None);
-        assert!(matches!(
-            refused,
-            Err(StartError::PortInUse { address: named }) if named == address
-        ));
+        assert_matches!(refused,
+            Err(StartError::PortInUse { address: named }) if named == address);
     }
 }

@@ -279,6 +279,8 @@ fn divergence(ours: &[HashPoint], theirs: &[Vec<HashPoint>]) -> Option<FatalReas
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use bytes::Bytes;
     use vivat_shared::ids::Seat;
 
@@ -300,14 +302,14 @@ mod tests {
     fn two_that_agree_against_us_at_one_index_are_a_divergence() {
         let ours = points(&[(64, 1), (128, 2)]);
         let theirs = [points(&[(64, 1), (128, 3)]), points(&[(128, 3), (192, 4)])];
-        assert!(matches!(
+        assert_matches!(
             divergence(&ours, &theirs),
             Some(FatalReason::Diverged {
                 index: 128,
                 ours: 2,
                 theirs: 3
             })
-        ));
+        );
     }
 
     fn membership(index: u64, ids: &[u64]) -> AppliedMembership {

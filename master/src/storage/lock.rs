@@ -29,6 +29,8 @@ pub fn lock_directory(directory: &Path) -> Result<FileLock, StorageError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -36,10 +38,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("new");
         let first = lock_directory(&path).unwrap();
-        assert!(matches!(
-            lock_directory(&path),
-            Err(StorageError::DirInUse { .. })
-        ));
+        assert_matches!(lock_directory(&path), Err(StorageError::DirInUse { .. }));
         drop(first);
         assert!(lock_directory(&path).is_ok());
     }

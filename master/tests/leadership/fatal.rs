@@ -1,5 +1,6 @@
 //! Tests that a master reports a failed disk at once (S13).
 
+use std::assert_matches;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -29,7 +30,7 @@ fn process_whose_disk_fails() {
     let orders = Orders::at(Path::new(&std::env::var_os(VARIABLE).unwrap()));
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let fatal = runtime.block_on(fail_disk(Path::new(&directory), &orders));
-    assert!(matches!(fatal, Some(Fatal::Raft(_))), "{fatal:?}");
+    assert_matches!(fatal, Some(Fatal::Raft(_)));
     eprintln!("{VERDICT}");
 }
 

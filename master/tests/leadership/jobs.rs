@@ -1,5 +1,7 @@
 //! Tests of jobs: submitting, watching, cancelling and running them to the end.
 
+use std::assert_matches;
+
 use vivat_proto::error::detail_of;
 use vivat_proto::v1;
 use vivat_proto::v1::error_detail::Kind;
@@ -86,7 +88,7 @@ async fn job_that_nobody_knows_is_not_found() {
         .await
         .unwrap_err();
     assert_eq!(refused.code(), tonic::Code::NotFound);
-    assert!(matches!(detail_of(&refused), Some(Kind::UnknownJob(_))));
+    assert_matches!(detail_of(&refused), Some(Kind::UnknownJob(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,6 @@
 //! Tests of leases: a silent worker is expired once, and must register again.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use vivat_proto::error::detail_of;
@@ -33,7 +34,7 @@ async fn silent_worker_is_expired_and_its_attempt_goes_to_another() {
     assert_eq!((attempts.started, attempts.lost), (2, 1));
     let channel = cluster.leader_channel().await;
     let refused = silent.heartbeat(channel, &[]).await.unwrap_err();
-    assert!(matches!(detail_of(&refused), Some(Kind::StaleEpoch(_))));
+    assert_matches!(detail_of(&refused), Some(Kind::StaleEpoch(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,7 +88,7 @@ async fn worker_that_registers_anew_ends_the_pull_of_its_old_epoch() {
     assert_eq!(new.epoch.worker, old.epoch.worker);
     assert!(new.epoch.epoch > old.epoch.epoch);
     let refused = waiting.await.unwrap().unwrap_err();
-    assert!(matches!(detail_of(&refused), Some(Kind::StaleEpoch(_))));
+    assert_matches!(detail_of(&refused), Some(Kind::StaleEpoch(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,6 @@
 //! Tests of the master process: endpoints, status, and ports or directories in use.
 
+use std::assert_matches;
 use std::net::TcpListener;
 use std::sync::Arc;
 
@@ -137,17 +138,11 @@ async fn second_master_on_a_directory_and_on_a_port_is_refused_by_type() {
     let mut config = MasterConfig::new(Seat(0), dir.path().join("other"), peers);
     config.listen = Listen::Address(taken.client.clone());
     let refused = Master::start(config).await.err();
-    assert!(
-        matches!(&refused, Some(StartError::PortInUse { address }) if *address == taken.client),
-        "{refused:?}"
-    );
+    assert_matches!(&refused, Some(StartError::PortInUse { address }) if *address == taken.client);
     let peers = [(Seat(0), taken.raft.clone())].into();
     let config = MasterConfig::new(Seat(0), cluster.dir_of(0), peers);
     let refused = Master::start(config).await.err();
-    assert!(
-        matches!(refused, Some(StartError::DirInUse { .. })),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Some(StartError::DirInUse { .. }));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -24,6 +24,7 @@ mod state;
 mod subject;
 mod writer;
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::mpsc::channel;
@@ -347,7 +348,7 @@ fn process_that_idles_after_a_panic() {
     let end = Instant::now() + KNOWN_WITHIN;
     while Instant::now() < end {
         if let Some(error) = log.failure().borrow().as_deref() {
-            assert!(matches!(error, StorageError::WriterPanicked), "{error:?}");
+            assert_matches!(error, StorageError::WriterPanicked);
             eprintln!("{IDLE_VERDICT}");
             return;
         }

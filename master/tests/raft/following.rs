@@ -1,6 +1,7 @@
 //! Tests of masters that have trouble following: on an older copy of their disk, at a wrong
 //! address, or over a slow or broken link. They must either report it or follow anyway.
 
+use std::assert_matches;
 use std::fs;
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -137,10 +138,7 @@ async fn older_copy_that_started_unseen_ends_when_another_master_answers() {
         cluster.links[&link].heal();
     }
     let ended = tokio::time::timeout(TIMEOUT, cluster.handle(seat).wait_fatal()).await;
-    assert!(
-        matches!(ended, Ok(FatalReason::DiskOld { .. })),
-        "{ended:?}"
-    );
+    assert_matches!(ended, Ok(FatalReason::DiskOld { .. }));
     assert_eq!(cluster.status(leader).term, term, "the leader stayed");
     assert!(cluster.propose(command()).await.0 > 65);
 }

@@ -1,6 +1,7 @@
 //! Tests that masters with empty disks form one cluster, whatever interrupts them, and that they
 //! refuse lost disks, other clusters and other nodes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use prost::Message;
@@ -106,7 +107,7 @@ async fn seat_with_a_lost_disk_does_not_start_and_says_what_to_do() {
     let Err(error) = &outcomes[0].1 else {
         panic!("it started")
     };
-    assert!(matches!(error, StartError::DiskLost { .. }), "{error:?}");
+    assert_matches!(error, StartError::DiskLost { .. });
     assert!(
         error.to_string().contains("vivat cluster replace 2"),
         "{error}"
@@ -124,8 +125,9 @@ async fn founder_with_a_lost_disk_does_not_found_a_second_cluster() {
     cluster.kill(Seat(0)).await;
     std::fs::remove_dir_all(cluster.dir(Seat(0))).unwrap();
     let outcomes = cluster.try_start(&[Seat(0)]).await;
-    assert!(
-        matches!(outcomes[0].1, Err(StartError::DiskLost { seat: Seat(0) })),
+    assert_matches!(
+        outcomes[0].1,
+        Err(StartError::DiskLost { seat: Seat(0) }),
         "{outcomes:?}"
     );
 }
@@ -150,8 +152,9 @@ async fn log_that_is_gone_beside_an_identity_is_a_lost_disk() {
     cluster.kill(Seat(1)).await;
     std::fs::remove_dir_all(cluster.dir(Seat(1)).join("log")).unwrap();
     let outcomes = cluster.try_start(&[Seat(1)]).await;
-    assert!(
-        matches!(outcomes[0].1, Err(StartError::DiskLost { .. })),
+    assert_matches!(
+        outcomes[0].1,
+        Err(StartError::DiskLost { .. }),
         "{outcomes:?}"
     );
 }
@@ -173,8 +176,9 @@ async fn snapshots_that_are_gone_behind_a_purged_log_are_a_damaged_disk() {
     node.stop().await;
     std::fs::remove_dir_all(cluster.dir(Seat(0)).join("snapshots")).unwrap();
     let outcomes = cluster.try_start(&[Seat(0)]).await;
-    assert!(
-        matches!(outcomes[0].1, Err(StartError::DiskDamaged { .. })),
+    assert_matches!(
+        outcomes[0].1,
+        Err(StartError::DiskDamaged { .. }),
         "{outcomes:?}"
     );
 }
@@ -185,11 +189,9 @@ async fn directory_of_another_seat_is_refused() {
     write_identity(&cluster, 1, Stage::Adopted);
     std::fs::rename(cluster.dir(Seat(1)), cluster.dir(Seat(2))).unwrap();
     let outcomes = cluster.try_start(&[Seat(2)]).await;
-    assert!(
-        matches!(
-            outcomes[0].1,
-            Err(StartError::OtherSeat { found: Seat(1), .. })
-        ),
+    assert_matches!(
+        outcomes[0].1,
+        Err(StartError::OtherSeat { found: Seat(1), .. }),
         "{outcomes:?}"
     );
 }

@@ -1,6 +1,7 @@
 //! Tests with three replicas in one process: formation, loss of a leader, restarts, compaction and
 //! leadership transfer.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use vivat_core::State;
@@ -183,10 +184,7 @@ async fn proposal_for_an_old_term_is_not_written() {
     let committed = handle.propose(Some(term), vec![command()]).await.unwrap();
     let before = handle.status().last_log_index;
     let refused = handle.propose(Some(term - 1), vec![command()]).await;
-    assert!(
-        matches!(refused, Err(ProposeError::NotLeader { term: now, .. }) if now == term),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(ProposeError::NotLeader { term: now, .. }) if now == term);
     assert_eq!(handle.status().last_log_index, before);
     let follower = cluster
         .seats()
@@ -200,10 +198,7 @@ async fn proposal_for_an_old_term_is_not_written() {
         .propose(None, vec![command()])
         .await;
     let leader_id = handle.status().node_id;
-    assert!(
-        matches!(refused, Err(ProposeError::NotLeader { leader: Some(id), .. }) if id == leader_id),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(ProposeError::NotLeader { leader: Some(id), .. }) if id == leader_id);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -222,10 +217,10 @@ async fn leader_without_a_quorum_neither_writes_nor_reads() {
             (handle.quorum_acked_ago()? > handle.lease()).then_some(())
         })
         .await;
-    assert!(matches!(
+    assert_matches!(
         handle.propose(None, vec![command()]).await,
         Err(ProposeError::NotLeader { leader: None, .. })
-    ));
+    );
     assert!(handle.ensure_linearizable().await.is_err());
 }
 
@@ -253,10 +248,10 @@ async fn leadership_is_handed_over_without_an_election_timeout() {
     assert_eq!(took, Ok(target));
     eprintln!("handed over in {:?}", began.elapsed());
     assert!(began.elapsed() < Duration::from_secs(2));
-    assert!(matches!(
+    assert_matches!(
         cluster.handle(leader).transfer_leader(None).await,
         Err(TransferError::NotLeader { .. })
-    ));
+    );
     assert!(cluster.propose(command()).await.0 > index);
 }
 
@@ -379,8 +374,5 @@ async fn second_process_on_a_directory_is_told_so() {
     cluster.listeners.lock().unwrap().insert(Seat(0), elsewhere);
     let config = cluster.config(Seat(0));
     let refused = vivat_master::raft::Node::start(config).await.map(|_| ());
-    assert!(
-        matches!(refused, Err(StartError::DirInUse { .. })),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(StartError::DirInUse { .. }));
 }

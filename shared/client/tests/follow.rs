@@ -1,6 +1,7 @@
 //! Tests the client against fake masters. Each test scripts the answers of every master, and counts
 //! how often it was asked.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use crate::fake::{self, Answer, FakeMaster, free_port};
@@ -58,7 +59,7 @@ async fn masters_that_hint_at_one_another_are_asked_once_a_round() {
     let client = client(&[&one, &two]);
     let began = Instant::now();
     let error = noop(&client, Duration::from_millis(600)).await.unwrap_err();
-    assert!(matches!(error, ClientError::NoLeader { .. }), "{error}");
+    assert_matches!(error, ClientError::NoLeader { .. });
     assert!(began.elapsed() < Duration::from_secs(2));
     // Seven pauses of 5 ms, then 10, 20, 40, 80, 100, each at least half: two
     // dozen rounds at most.
@@ -83,7 +84,7 @@ async fn channel_to_a_restarted_master_is_built_anew() {
     let port = master.port();
     drop(master);
     let error = noop(&client, Duration::from_millis(200)).await.unwrap_err();
-    assert!(matches!(error, ClientError::NoLeader { .. }), "{error}");
+    assert_matches!(error, ClientError::NoLeader { .. });
     assert!(client.leadership().borrow().none_since.is_some());
     let _again = FakeMaster::start_on(port, Answer::Lead(2));
     assert_eq!(noop(&client, BUDGET).await.unwrap(), 2);
@@ -141,7 +142,7 @@ async fn distrust_is_told_although_another_master_does_not_answer() {
     };
     let client = LeaderClient::new(vec![dead, without_tls.endpoint()], options);
     let error = noop(&client, Duration::from_millis(500)).await.unwrap_err();
-    assert!(matches!(error, ClientError::NoLeader { .. }), "{error}");
+    assert_matches!(error, ClientError::NoLeader { .. });
     let distrust = error.distrust().expect("a master was not trusted");
     assert!(distrust.contains("does not speak TLS"), "{distrust}");
 }
@@ -171,10 +172,7 @@ async fn refusal_is_final_and_keeps_its_type() {
     let master = FakeMaster::start(Answer::Conflict);
     let client = client(&[&master]);
     let error = client.submit_job("mine", &fake::spec()).await.unwrap_err();
-    assert!(
-        matches!(error.detail(), Some(Kind::KeyConflict(_))),
-        "{error}"
-    );
+    assert_matches!(error.detail(), Some(Kind::KeyConflict(_)), "{error}");
     assert_eq!(master.keys().len(), 1);
 }
 
@@ -186,7 +184,7 @@ async fn busy_leader_is_asked_again_and_believed_when_it_stays_busy() {
     assert_eq!(master.asked(), 2);
     master.answer(Answer::Busy);
     let error = noop(&client, Duration::from_secs(1)).await.unwrap_err();
-    assert!(matches!(error, ClientError::Refused(_)), "{error}");
+    assert_matches!(error, ClientError::Refused(_));
     assert_eq!(error.refusal(), Refusal::Temporary);
 }
 

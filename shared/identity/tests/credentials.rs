@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 use rustls::pki_types::ServerName;
@@ -173,10 +174,10 @@ fn key_of_another_certificate_is_refused() {
     let (key, _) = one.split_once("-----BEGIN CERTIFICATE").unwrap();
     let (_, certificates) = two.split_once("-----BEGIN CERTIFICATE").unwrap();
     let mixed = format!("{key}-----BEGIN CERTIFICATE{certificates}");
-    assert!(matches!(
+    assert_matches!(
         Credential::from_pem(&mixed),
         Err(IdentityError::Malformed { .. })
-    ));
+    );
     assert!(Credential::from_pem(&authority.to_pem()).is_err());
     assert!(Authority::from_pem(&one).is_err());
 }
@@ -207,7 +208,7 @@ fn keyring_takes_a_newer_credential_and_none_of_another_authority() {
     assert_eq!(keyring.current().certificate(), &certificate);
     let foreign = Authority::create().unwrap().credential(&attic, day());
     let refused = keyring.replace(foreign.unwrap());
-    assert!(matches!(refused, Err(IdentityError::OtherAuthority)));
+    assert_matches!(refused, Err(IdentityError::OtherAuthority));
     assert_eq!(keyring.current().certificate(), &certificate);
 }
 

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
 
+use std::assert_matches;
 use std::fmt::Debug;
 
 use vivat_mapreduce::{Block, CounterError, CounterSet, Framing, Key, Value, partition_of};
@@ -184,7 +185,7 @@ fn a_counter_past_the_bound_is_refused_and_an_old_one_is_not() {
         }
         made += 1;
     };
-    assert!(matches!(refused, CounterError::TooMany { .. }), "{refused}");
+    assert_matches!(refused, CounterError::TooMany { .. });
     set.counter("counter-3").unwrap().add(1);
     assert_eq!(set.sums()["counter-3"], 4);
     assert!(set.counter("").is_err());

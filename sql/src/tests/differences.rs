@@ -1,5 +1,7 @@
 //! A released difference from DuckDB gets a remark if it has changed a value, and only then.
 
+use std::assert_matches;
+
 use vivat_shared::details::DialectRemark;
 
 use super::{Files, ONE_TASK};
@@ -89,10 +91,7 @@ fn changed_value_gets_one_remark_in_one_task_and_in_stages() {
         let (words, selected) = line.split_once(": ").unwrap();
         for split_bytes in [ONE_TASK, files.tiny_splits()] {
             let found = remarks(&files, split_bytes, selected);
-            assert!(
-                matches!(&found[..], [text] if text.contains(words)),
-                "{selected}, splits of {split_bytes}: {found:?}"
-            );
+            assert_matches!(&found[..], [text] if text.contains(words), "{selected}, splits of {split_bytes}: {found:?}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Single queries, from the text to the bytes of the result.
 
+use std::assert_matches;
 use std::fs;
 
 use vivat_engine::EngineError;
@@ -259,10 +260,7 @@ fn query_without_an_end_stops_when_it_is_told() {
     let files = Files::new(&[]);
     files.cancel.cancel();
     let endless = "select sum(value) from range(1000000000000000)";
-    assert!(matches!(
-        files.run(endless, "csv"),
-        Err(EngineError::Cancelled)
-    ));
+    assert_matches!(files.run(endless, "csv"), Err(EngineError::Cancelled));
 }
 
 #[test]

@@ -130,6 +130,8 @@ fn checksum(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -155,7 +157,7 @@ mod tests {
             b"vivat-worker",
             b"",
         ] {
-            assert!(matches!(decode(damaged), Err(ReadError::Damaged)));
+            assert_matches!(decode(damaged), Err(ReadError::Damaged));
         }
     }
 }

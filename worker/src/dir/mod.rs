@@ -485,6 +485,8 @@ fn identity(path: &Path, write: WriteNote) -> Result<String, DirError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -493,10 +495,10 @@ mod tests {
         let first = WorkerDir::open(temp.path(), None).unwrap();
         let uid = first.uid().to_owned();
         assert_eq!(uid.len(), 32);
-        assert!(matches!(
+        assert_matches!(
             WorkerDir::open(temp.path(), None),
             Err(DirError::InUse { .. })
-        ));
+        );
         drop(first);
         assert_eq!(WorkerDir::open(temp.path(), None).unwrap().uid(), uid);
     }
@@ -506,10 +508,10 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         drop(WorkerDir::open(temp.path(), None).unwrap());
         fs::write(temp.path().join("identity"), "vivat-worker 1\nxyz\n").unwrap();
-        assert!(matches!(
+        assert_matches!(
             WorkerDir::open(temp.path(), None),
             Err(DirError::Damaged { .. })
-        ));
+        );
     }
 
     #[test]
@@ -539,7 +541,7 @@ mod tests {
         let map: AttemptId = "job-1.0.0.map-0.1".parse().unwrap();
         fs::write(dir.new_segment_path(map).unwrap(), "one").unwrap();
         let refused = dir.adopt_cluster(ClusterId(2));
-        assert!(matches!(refused, Err(DirError::OtherCluster { .. })));
+        assert_matches!(refused, Err(DirError::OtherCluster { .. }));
         dir.adopt_cluster(ClusterId(1)).unwrap();
         assert_eq!(dir.segments().unwrap(), [map]);
     }

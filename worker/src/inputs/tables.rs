@@ -229,6 +229,8 @@ fn retry_unreachable<T>(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use vivat_engine::InputProblem;
 
     use super::*;
@@ -258,7 +260,7 @@ mod tests {
     #[test]
     fn file_whose_holder_stays_away_is_named_as_out_of_reach() {
         let cause = retry_unreachable(|| columns_read(away()), || false).unwrap_err();
-        assert!(matches!(cause, FailureCause::InputUnreachable { .. }));
+        assert_matches!(cause, FailureCause::InputUnreachable { .. });
         let message = cause.to_string();
         assert!(message.contains("vivat://sales/may.csv"), "{message}");
     }

@@ -1,5 +1,6 @@
 //! Tests what a stream fetches from a server on loopback, and where it stores it.
 
+use std::assert_matches;
 use std::path::PathBuf;
 
 use tonic::transport::Server;
@@ -103,15 +104,13 @@ async fn what_does_not_fit_in_memory_lands_in_files_and_what_is_missing_is_gone(
     let (temp, address) = served().await;
     let scratch = temp.path().join("landing");
     let arrivals = fetch(scratch.clone(), 1 << 20, &address).await;
-    assert!(
-        matches!(
-            arrivals[..],
-            [
-                Arrival::Got(_, Piece::Memory(_)),
-                Arrival::Got(_, Piece::Memory(_)),
-                Arrival::Failed(MapOutput { map: 2, .. }, Failure::Gone)
-            ]
-        ),
+    assert_matches!(
+        arrivals[..],
+        [
+            Arrival::Got(_, Piece::Memory(_)),
+            Arrival::Got(_, Piece::Memory(_)),
+            Arrival::Failed(MapOutput { map: 2, .. }, Failure::Gone)
+        ],
         "{arrivals:?}"
     );
     assert!(!scratch.exists());
@@ -126,7 +125,7 @@ async fn what_does_not_fit_in_memory_lands_in_files_and_what_is_missing_is_gone(
     };
     assert_eq!(path.parent(), Some(scratch.as_path()));
     assert!(check(piece, 1).is_ok() && check(piece, 0).is_err());
-    assert!(matches!(piece, Piece::Scratch { reader_bytes, .. } if *reader_bytes > 0));
+    assert_matches!(piece, Piece::Scratch { reader_bytes, .. } if *reader_bytes > 0);
 }
 
 #[tokio::test]
@@ -161,8 +160,9 @@ async fn segment_whose_entry_in_the_index_is_zeroed_does_not_pass_for_empty() {
     bytes[footer - 32..footer].fill(0);
     std::fs::write(&path, bytes).unwrap();
     let arrivals = fetch(temp.path().join("scratch"), 1 << 20, &address).await;
-    assert!(
-        matches!(arrivals[..], [Arrival::Bad(_), Arrival::Got(..), _]),
+    assert_matches!(
+        arrivals[..],
+        [Arrival::Bad(_), Arrival::Got(..), _],
         "{arrivals:?}"
     );
 }
@@ -173,15 +173,13 @@ async fn holder_whose_streams_are_all_taken_says_so_and_is_not_taken_for_dead() 
     let dir = Arc::new(WorkerDir::open(temp.path(), None).unwrap());
     let address = serve(SegmentServer::busy(dir)).await;
     let all = fetch(temp.path().join("scratch"), 1 << 20, &address).await;
-    assert!(
-        matches!(
-            all[..],
-            [
-                Arrival::Failed(_, Failure::Busy),
-                Arrival::NotAsked(_),
-                Arrival::NotAsked(_)
-            ]
-        ),
+    assert_matches!(
+        all[..],
+        [
+            Arrival::Failed(_, Failure::Busy),
+            Arrival::NotAsked(_),
+            Arrival::NotAsked(_)
+        ],
         "{all:?}"
     );
 }
@@ -197,11 +195,9 @@ async fn order_that_nobody_waits_for_any_more_holds_up_none_behind_it() {
     assert!(holder_streams.order(wanted, &address).is_none());
     tokio::spawn(holder_stream.run());
     let arrivals = all(arriving).await;
-    assert!(
-        matches!(
-            arrivals[..],
-            [Arrival::Got(..), Arrival::Got(..), Arrival::Failed(..)]
-        ),
+    assert_matches!(
+        arrivals[..],
+        [Arrival::Got(..), Arrival::Got(..), Arrival::Failed(..)],
         "{arrivals:?}"
     );
 }
@@ -213,15 +209,13 @@ async fn line_that_is_dropped_with_its_orders_leaves_no_reduce_waiting() {
     let (order, arriving) = order(1, temp.path().join("scratch"), 1 << 20);
     drop(holder_streams.order(order, "127.0.0.1:1"));
     let arrivals = all(arriving).await;
-    assert!(
-        matches!(
-            arrivals[..],
-            [
-                Arrival::Failed(_, Failure::Unreachable),
-                Arrival::NotAsked(_),
-                Arrival::NotAsked(_)
-            ]
-        ),
+    assert_matches!(
+        arrivals[..],
+        [
+            Arrival::Failed(_, Failure::Unreachable),
+            Arrival::NotAsked(_),
+            Arrival::NotAsked(_)
+        ],
         "{arrivals:?}"
     );
 }

@@ -1,5 +1,6 @@
 //! Tests a worker and its leader with lost answers, dead leaders and new registrations.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use crate::common::{
@@ -313,10 +314,7 @@ async fn worker_that_meets_another_cluster_ends_and_keeps_its_segments() {
     let mut worker = start(&other, &dir);
     let end = worker.join().await;
     worker.shutdown().await;
-    assert!(
-        matches!(end, Some(DirError::OtherCluster { .. })),
-        "{end:?}"
-    );
+    assert_matches!(end, Some(DirError::OtherCluster { .. }));
     other.look(|state| assert_eq!((state.pulls, state.restore_calls), (0, 0)));
 
     let worker = start(&leader, &dir);
@@ -376,10 +374,8 @@ async fn unknown_program_and_missing_input_fail_the_plan_by_their_types() {
             outcome => panic!("{outcome:?}"),
         }
     }
-    assert!(
-        matches!(&causes[0], FailureCause::ProgramNotFound { program } if program == "no-such")
-    );
-    assert!(matches!(&causes[1], FailureCause::InputNotFound { path } if path == "*.csv"));
+    assert_matches!(&causes[0], FailureCause::ProgramNotFound { program } if program == "no-such");
+    assert_matches!(&causes[1], FailureCause::InputNotFound { path } if path == "*.csv");
     let FailureCause::InvalidParameter { parameter, .. } = &causes[2] else {
         panic!("{:?}", causes[2]);
     };

@@ -1,5 +1,6 @@
 //! Tests reduces whose holders of segments fail.
 
+use std::assert_matches;
 use std::path::Path;
 
 use vivat_proto::v1;
@@ -156,7 +157,7 @@ async fn all_reduces_of_a_worker_fetch_from_another_one_over_one_stream() {
     bench.leader.grant_to(2, &bench.spec, assignments);
     for partition in 0..REDUCERS {
         let outcome = bench.leader.outcome(reduce(partition)).await;
-        assert!(matches!(outcome, Outcome::Reduced { .. }), "{outcome:?}");
+        assert_matches!(outcome, Outcome::Reduced { .. });
     }
     let segments: usize = holder.requests().iter().map(|order| order.maps.len()).sum();
     assert_eq!(segments, (MAPS * REDUCERS) as usize);

@@ -1,5 +1,6 @@
 //! What the model does not draw: damaged parts, other releases, links, modes and odd places.
 
+use std::assert_matches;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::sync::Arc;
@@ -32,10 +33,7 @@ fn staged(place: &Place) -> Job {
 
 fn assert_conflict(ended: Result<(), FailureCause>, words: &str) {
     let cause = ended.unwrap_err();
-    assert!(
-        matches!(&cause, FailureCause::OutputConflict(_) if cause.to_string().contains(words)),
-        "{cause}"
-    );
+    assert_matches!(&cause, FailureCause::OutputConflict(_) if cause.to_string().contains(words));
     assert!(!cause.hint().contains("--overwrite"));
 }
 
@@ -45,9 +43,9 @@ fn part_that_is_missing_or_cut_fails_the_commit_and_shows_nothing() {
     let job = staged(&place);
     let part = place.path(&format!("top/{}/part-00000.attempt-2", place.siblings()[0]));
     fs::write(&part, "").unwrap();
-    assert!(matches!(job.commit(), Err(FailureCause::Storage { .. })));
+    assert_matches!(job.commit(), Err(FailureCause::Storage { .. }));
     fs::remove_file(&part).unwrap();
-    assert!(matches!(job.commit(), Err(FailureCause::Storage { .. })));
+    assert_matches!(job.commit(), Err(FailureCause::Storage { .. }));
     assert!(!place.path("top/out").exists());
 }
 
@@ -250,7 +248,7 @@ fn job_that_fills_the_disk_deletes_its_unfinished_files() {
             }
         };
         let cause = with_hook(hook, || run(&place, Program::Each(2))).unwrap_err();
-        assert!(matches!(cause, FailureCause::DiskFull { .. }), "{cause}");
+        assert_matches!(cause, FailureCause::DiskFull { .. });
         assert!(read_tree(&place.path("top")).is_empty(), "{full_at}");
     }
 }

@@ -1,5 +1,6 @@
 //! Directories on file systems that lack something, rights, and the user's copies of results.
 
+use std::assert_matches;
 use std::fs::{self, File, Permissions};
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -225,7 +226,7 @@ fn full_disk_is_not_taken_for_a_lack_of_links() {
         _ => Ok(()),
     };
     let prepared = with_hook(hook, || place.output(Layout::Files).prepare(false));
-    assert!(matches!(prepared, Err(FailureCause::DiskFull { .. })));
+    assert_matches!(prepared, Err(FailureCause::DiskFull { .. }));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Workers that have an empty folder where the plan had a mount.
 
+use std::assert_matches;
 use std::fs;
 
 use vivat_shared::cause::FailureCause;
@@ -30,7 +31,7 @@ fn tasks_and_commits_create_nothing_below_an_empty_mount_point() {
         let directory = after_plan(&place, &job, name);
         assert_eq!(directory.vacant_folders(PlanTrace::Staging).len(), vacant);
         let cause = directory.check_mount().unwrap_err();
-        assert!(matches!(cause, FailureCause::OutputUnwritable { .. }));
+        assert_matches!(cause, FailureCause::OutputUnwritable { .. });
 
         let output = Output::from_directory(directory, job.output.layout.clone());
         assert!(output.create_part(Part::first_attempt(0)).is_err());
@@ -53,5 +54,5 @@ fn job_whose_work_a_rival_has_swept_still_fails_with_the_conflict() {
     directory.check_mount().unwrap();
     job.output = Output::from_directory(directory, job.output.layout.clone());
     job.output.create_part(Part::first_attempt(1)).unwrap();
-    assert!(matches!(job.commit(), Err(FailureCause::OutputConflict(_))));
+    assert_matches!(job.commit(), Err(FailureCause::OutputConflict(_)));
 }

@@ -105,6 +105,7 @@ pub fn split(bytes: &[u8]) -> (Level, &[u8]) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::collections::BTreeMap;
 
     use vivat_shared::attempt::{InputFile, InputOrigin, MapDigest, Outcome, PlanChunk};
@@ -174,7 +175,7 @@ mod tests {
     fn what_a_later_release_wrote_is_refused_with_the_version_that_reads_it() {
         let later = Level(Level::NEWEST.0 + 1);
         let bytes = encode(&proposal(Vec::new()), later);
-        assert!(matches!(decode(&bytes), Err(ProposalError::Newer { .. })));
+        assert_matches!(decode(&bytes), Err(ProposalError::Newer { .. }));
         let raise = Command::RaiseLevel {
             term: 3,
             to: later,
@@ -219,6 +220,6 @@ mod tests {
         assert!(bytes.len() <= encode(&proposal(Vec::new()), Level(2)).len() + commands);
         let position = bytes.len() - 4;
         bytes[position] = 3;
-        assert!(matches!(decode(&bytes), Err(ProposalError::Damaged(_))));
+        assert_matches!(decode(&bytes), Err(ProposalError::Damaged(_)));
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of sessions without a runtime or a state. Time is an argument.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -114,11 +115,11 @@ fn answer_made_for_an_older_pull_does_not_reach_the_newer() {
     let mut sessions = sessions(Instant::now());
     let (old, mut older) = sessions.wait(worker(1), Vec::new(), 1, true).unwrap();
     let (new, mut newer) = sessions.wait(worker(1), Vec::new(), 1, true).unwrap();
-    assert!(matches!(older.try_recv(), Ok(PullEnd::Superseded)));
+    assert_matches!(older.try_recv(), Ok(PullEnd::Superseded));
     sessions.deliver(worker(1), old, killing(attempt(0)));
     assert!(newer.try_recv().is_err());
     sessions.deliver(worker(1), new, killing(attempt(0)));
-    assert!(matches!(newer.try_recv(), Ok(PullEnd::Delivered(_))));
+    assert_matches!(newer.try_recv(), Ok(PullEnd::Delivered(_)));
 }
 
 #[test]
@@ -266,7 +267,7 @@ fn old_epoch_can_neither_renew_its_lease_nor_pull() {
     let mut sessions = sessions(now);
     let (_, mut end) = sessions.wait(worker(1), Vec::new(), 1, true).unwrap();
     sessions.begin(worker(2), now);
-    assert!(matches!(end.try_recv(), Ok(PullEnd::StaleEpoch)));
+    assert_matches!(end.try_recv(), Ok(PullEnd::StaleEpoch));
     assert!(!sessions.hear(worker(1), now));
     assert!(sessions.wait(worker(1), Vec::new(), 1, true).is_none());
     // The expiry of the old epoch arrives late and must not end the new session.
@@ -309,7 +310,7 @@ fn worker_whose_expiry_was_skipped_is_told_that_its_epoch_is_over() {
     let (_, mut answer) = sessions.wait(worker(1), Vec::new(), 1, true).unwrap();
     assert_eq!(sessions.workers(), [worker(1)]);
     sessions.refresh(&[other], &[worker(1)], now);
-    assert!(matches!(answer.try_recv(), Ok(PullEnd::StaleEpoch)));
+    assert_matches!(answer.try_recv(), Ok(PullEnd::StaleEpoch));
     assert!(!sessions.hear(worker(1), now) && sessions.hear(other, now));
 }
 

@@ -5,6 +5,8 @@
 mod fake_leader;
 mod fake_worker;
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use fake_leader::FakeLeader;
 use fake_worker::{FakeWorker, Mood};
@@ -185,7 +187,7 @@ async fn refusal_of_the_directory_ends_the_sending_with_its_cause() {
     let leader = leader(&workers);
     leader.directory.lock().unwrap().refuses = true;
     let error = send_all(&leader, |_| {}).await.unwrap_err();
-    assert!(matches!(error, DataError::Leader(_)), "{error}");
+    assert_matches!(error, DataError::Leader(_));
     assert!(error.to_string().contains("it was given up"), "{error}");
 }
 

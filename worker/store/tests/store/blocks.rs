@@ -1,5 +1,6 @@
 //! Writes, reads, lists and deletes blocks.
 
+use std::assert_matches;
 use std::{fs, thread};
 
 use vivat_store::{Created, Deletion, Retention, StoreError};
@@ -50,7 +51,7 @@ fn every_range_of_a_block_is_what_was_written_there() {
     }
     for (offset, wanted) in [(0, 200_001), (200_001, 0), (u64::MAX, 1)] {
         let refused = reader.read(offset, wanted);
-        assert!(matches!(refused, Err(StoreError::Range { .. })));
+        assert_matches!(refused, Err(StoreError::Range { .. }));
     }
 }
 
@@ -60,10 +61,7 @@ fn unfinished_block_is_visible_to_nobody_and_leaves_nothing() {
     let opened = open(root.path());
     let mut unfinished = writer(&opened.store, 1, 100);
     unfinished.write(&[1; 100]).unwrap();
-    assert!(matches!(
-        get(&opened.store, 1),
-        Err(StoreError::NotFound { .. })
-    ));
+    assert_matches!(get(&opened.store, 1), Err(StoreError::NotFound { .. }));
     assert_eq!(indexes(&opened.store), []);
     assert!(opened.store.usage().reserved > 0);
     assert_eq!(files(root.path(), "new").len(), 1);
@@ -108,10 +106,7 @@ fn second_of_two_senders_learns_that_the_same_bytes_are_here() {
     let usage = opened.store.usage();
     assert!(first.finish(None).unwrap().was_here);
     let refused = other.finish(None);
-    assert!(matches!(
-        refused,
-        Err(StoreError::Conflict { bytes: 7, .. })
-    ));
+    assert_matches!(refused, Err(StoreError::Conflict { bytes: 7, .. }));
     let after = opened.store.usage();
     assert_eq!((after.used, after.reserved), (usage.used, 0));
     assert_eq!(files(root.path(), "new").len(), 0);
@@ -125,7 +120,7 @@ fn what_arrives_otherwise_than_it_was_sent_is_refused() {
     let mut writer = writer(&opened.store, 1, 7);
     writer.write(b"contemt").unwrap();
     let refused = writer.finish(Some(crc32c::crc32c(b"content")));
-    assert!(matches!(refused, Err(StoreError::Corrupt { .. })));
+    assert_matches!(refused, Err(StoreError::Corrupt { .. }));
     assert_eq!(indexes(&opened.store), []);
     assert_eq!(opened.store.usage().reserved, 0);
 }
@@ -137,15 +132,9 @@ fn more_than_was_announced_is_refused() {
     let mut writer = writer(&opened.store, 1, 7);
     writer.write(b"content").unwrap();
     let refused = writer.write(b"s");
-    assert!(matches!(
-        refused,
-        Err(StoreError::TooLong { bytes_max: 7, .. })
-    ));
-    assert!(matches!(writer.write(b""), Err(StoreError::Broken { .. })));
-    assert!(matches!(
-        writer.finish(None),
-        Err(StoreError::Broken { .. })
-    ));
+    assert_matches!(refused, Err(StoreError::TooLong { bytes_max: 7, .. }));
+    assert_matches!(writer.write(b""), Err(StoreError::Broken { .. }));
+    assert_matches!(writer.finish(None), Err(StoreError::Broken { .. }));
     assert_eq!(opened.store.usage().reserved, 0);
 }
 
@@ -213,7 +202,7 @@ fn two_processes_cannot_have_one_store() {
     let root = tempfile::tempdir().unwrap();
     let opened = open(root.path());
     let refused = vivat_store::Store::open(root.path(), 1);
-    assert!(matches!(refused, Err(StoreError::InUse { .. })));
+    assert_matches!(refused, Err(StoreError::InUse { .. }));
     drop(opened);
     open(root.path());
 }

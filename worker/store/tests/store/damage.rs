@@ -1,5 +1,6 @@
 //! A file that differs from what was written is never served (S7).
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::FileExt;
 
@@ -19,10 +20,7 @@ fn is_found_out(root: &std::path::Path, what: &str) {
         Err(error) => panic!("{what}: {error}"),
     }
     assert_eq!(indexes(&opened.store), [], "{what}");
-    assert!(matches!(
-        get(&opened.store, 1),
-        Err(StoreError::NotFound { .. })
-    ));
+    assert_matches!(get(&opened.store, 1), Err(StoreError::NotFound { .. }));
     assert_eq!(files(root, "damaged").len(), 1, "{what}");
 }
 
@@ -103,7 +101,7 @@ fn damage_in_a_deleted_file_is_not_held_against_its_successor() {
     handle.write_all_at(b"????", 50).unwrap();
     opened.store.delete(&[id(1)]).unwrap();
     put(&opened.store, 1, b"new");
-    assert!(matches!(reader.read(0, 1), Err(StoreError::Damaged { .. })));
+    assert_matches!(reader.read(0, 1), Err(StoreError::Damaged { .. }));
     assert_eq!(get(&opened.store, 1).unwrap(), b"new");
     assert_eq!(opened.damaged.try_iter().count(), 0);
 }

@@ -1,5 +1,7 @@
 //! Tests disks that return errors (S13).
 
+use std::assert_matches;
+
 use vivat_store::{Damage, Retention, Scrubber, Store, StoreError};
 use vivat_testkit::lossy_fs::{CAPACITY_BYTES, Fault, LossyFs, is_skipped};
 
@@ -25,12 +27,9 @@ fn failed_write_names_the_file_and_leaves_nothing() {
     let error = writing.write(b"content").unwrap_err();
     fs.set_fault(None);
     assert!(fs.counters().faults > 0);
-    assert!(matches!(error, StoreError::Io { what: "write", .. }));
+    assert_matches!(error, StoreError::Io { what: "write", .. });
     assert!(error.to_string().contains(".part"), "{error}");
-    assert!(matches!(
-        writing.finish(None),
-        Err(StoreError::Broken { .. })
-    ));
+    assert_matches!(writing.finish(None), Err(StoreError::Broken { .. }));
     assert_eq!(files(fs.mount_point(), "new").len(), 0);
     assert_eq!(store.usage().reserved, 0);
     put(&store, 1, b"content");
@@ -52,14 +51,14 @@ fn store_takes_nothing_after_a_failed_sync_and_serves_what_it_has() {
     let error = failing.finish(None).unwrap_err();
     fs.set_fault(None);
     assert!(fs.counters().faults > 0);
-    assert!(matches!(error, StoreError::Io { what: "sync", .. }));
+    assert_matches!(error, StoreError::Io { what: "sync", .. });
     // The disk works again, but the store does not use it.
-    assert!(matches!(later.finish(None), Err(StoreError::Stopped)));
-    assert!(matches!(
+    assert_matches!(later.finish(None), Err(StoreError::Stopped));
+    assert_matches!(
         store.create(id(4), 1, Retention::Temporary),
         Err(StoreError::Stopped)
-    ));
-    assert!(matches!(store.delete(&[id(1)]), Err(StoreError::Stopped)));
+    );
+    assert_matches!(store.delete(&[id(1)]), Err(StoreError::Stopped));
     assert_eq!(indexes(store), [1]);
     assert_eq!(get(store, 1).unwrap(), b"one");
     assert_eq!(files(fs.mount_point(), "new").len(), 0);
@@ -94,7 +93,7 @@ fn failed_read_names_the_file_and_condemns_nothing() {
     let reader = opened.store.reader(id(1)).unwrap();
     fs.set_fault(Some(Fault::ReadFails));
     let error = reader.read(0, 100_000).unwrap_err();
-    assert!(matches!(error, StoreError::Io { what: "read", .. }));
+    assert_matches!(error, StoreError::Io { what: "read", .. });
     assert!(get(&opened.store, 1).is_err());
     fs.set_fault(None);
     assert!(fs.counters().faults > 0);
@@ -114,7 +113,7 @@ fn block_that_the_disk_does_not_give_at_the_start_is_reported() {
     assert_eq!(indexes(&opened.store), []);
     let told: Vec<_> = opened.damaged.try_iter().collect();
     assert_eq!(told.len(), 1);
-    assert!(matches!(told[0].damage, Damage::Unreadable { .. }));
+    assert_matches!(told[0].damage, Damage::Unreadable { .. });
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Blocks are checked in the background, at a limited rate.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
@@ -59,10 +60,7 @@ fn bad_block_is_reported_and_dropped_and_the_pass_goes_on() {
     assert!(step.ended_pass);
     assert_eq!(opened.damaged.try_iter().next().unwrap().id, id(1));
     assert_eq!(indexes(&opened.store), [0, 2]);
-    assert!(matches!(
-        get(&opened.store, 1),
-        Err(StoreError::NotFound { .. })
-    ));
+    assert_matches!(get(&opened.store, 1), Err(StoreError::NotFound { .. }));
 }
 
 #[test]

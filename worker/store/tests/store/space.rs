@@ -1,5 +1,6 @@
 //! Tests the limit for blocks and that of the file system.
 
+use std::assert_matches;
 use std::thread;
 
 use vivat_store::{Created, Limit, Retention, Store, StoreError};
@@ -88,10 +89,10 @@ fn lowered_budget_keeps_what_is_here_and_takes_nothing() {
     put(&Store::open(root.path(), BUDGET).unwrap().store, 1, b"one");
     let store = Store::open(root.path(), 1).unwrap().store;
     assert_eq!(get(&store, 1).unwrap(), b"one");
-    assert!(matches!(
+    assert_matches!(
         store.create(id(2), 0, Retention::Temporary),
         Err(StoreError::Full { free: 0, .. })
-    ));
+    );
 }
 
 /// Returns true if a block of this size could begin.
@@ -124,7 +125,7 @@ fn only_small_temporary_blocks_use_the_headroom() {
         .collect();
     stages[0].write(&vec![0; 2 << 20]).unwrap();
     let refused = stages[0].write(&[0; 5_000]);
-    assert!(matches!(refused, Err(StoreError::Full { .. })));
+    assert_matches!(refused, Err(StoreError::Full { .. }));
     drop((held, last));
     assert!(takes(&store, 1, Retention::Lasting));
 }
@@ -181,7 +182,7 @@ fn one_percent_of_the_disk_stays_free_whatever_the_budget() {
     // Reserved space counts before it is written.
     let room = writer(&store, 100, 500_000);
     let refused = store.create(id(101), 500_000, Retention::Temporary);
-    assert!(matches!(refused, Err(StoreError::Full { .. })));
+    assert_matches!(refused, Err(StoreError::Full { .. }));
     drop(room);
     writer(&store, 101, 500_000);
 }
@@ -219,15 +220,12 @@ fn disk_that_fills_up_while_a_block_comes_is_named_and_the_file_removed() {
     assert!(fs.counters().faults > 0);
     assert_eq!(files(fs.mount_point(), "new").len(), 0);
     assert_eq!(store.usage().reserved, 0);
-    assert!(matches!(
-        writing.write(b"x"),
-        Err(StoreError::Broken { .. })
-    ));
+    assert_matches!(writing.write(b"x"), Err(StoreError::Broken { .. }));
     // A full disk is not a failed sync, so the store continues when there is space again.
-    assert!(matches!(
+    assert_matches!(
         store.create(id(2), 10, Retention::Temporary),
         Err(StoreError::Full { .. })
-    ));
+    );
     fs.set_fault(None);
     put(&store, 2, b"two");
     assert_eq!(get(&store, 1).unwrap(), b"one");

@@ -1,5 +1,7 @@
 //! Tests blocks that one worker fetches from another.
 
+use std::assert_matches;
+
 use tonic::{Code, Status};
 use vivat_proto::error::detail_of;
 use vivat_proto::v1;
@@ -45,8 +47,9 @@ async fn damaged_or_missing_original_gives_no_copy_and_its_type() {
     let status = copy(&rig, summary(id(1), &content), rig.hop(1))
         .await
         .unwrap_err();
-    assert!(
-        matches!(detail_of(&status), Some(Kind::BlockDamaged(_))),
+    assert_matches!(
+        detail_of(&status),
+        Some(Kind::BlockDamaged(_)),
         "{status:?}"
     );
     assert!(status.message().contains("worker-1"), "{status:?}");
@@ -54,10 +57,7 @@ async fn damaged_or_missing_original_gives_no_copy_and_its_type() {
     let status = copy(&rig, summary(id(1), &content), rig.hop(1))
         .await
         .unwrap_err();
-    assert!(
-        matches!(detail_of(&status), Some(Kind::BlockGone(_))),
-        "{status:?}"
-    );
+    assert_matches!(detail_of(&status), Some(Kind::BlockGone(_)), "{status:?}");
     let told = |state: &crate::leader::State| !state.lost_blocks.is_empty();
     rig.leader
         .until("the lost original is reported", told)
@@ -109,8 +109,5 @@ async fn copy_beyond_the_room_is_refused_with_its_type() {
     let status = copy(&rig, summary(id(1), &content), rig.hop(1))
         .await
         .unwrap_err();
-    assert!(
-        matches!(detail_of(&status), Some(Kind::NoRoom(_))),
-        "{status:?}"
-    );
+    assert_matches!(detail_of(&status), Some(Kind::NoRoom(_)), "{status:?}");
 }

@@ -1,5 +1,6 @@
 //! Tests how other parts of a worker read blocks.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
@@ -40,7 +41,7 @@ async fn own_copy_is_read_first_and_others_fill_the_gaps() {
     let none = read(rig.worker(2).blocks(), &block, 5..5).await;
     assert!(none.unwrap().0.is_empty());
     let beyond = rig.worker(2).blocks().read(&block, 5..LARGE as u64 + 1);
-    assert!(matches!(beyond, Err(BlockReadError::Range { .. })));
+    assert_matches!(beyond, Err(BlockReadError::Range { .. }));
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Tests pipelines of workers, some of which fail.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use tonic::Code;
 use vivat_proto::error::detail_of;
@@ -127,9 +129,9 @@ async fn address_of_another_worker_is_refused_and_no_hop_of_that_name_has_the_bl
     let status = rig.put(id(1), b"x", std::slice::from_ref(&mistaken)).await;
     let status = status.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition);
-    assert!(matches!(detail_of(&status), Some(Kind::OtherWorker(_))));
+    assert_matches!(detail_of(&status), Some(Kind::OtherWorker(_)));
     let status = rig.get(id(1), &mistaken).await.unwrap_err();
-    assert!(matches!(detail_of(&status), Some(Kind::OtherWorker(_))));
+    assert_matches!(detail_of(&status), Some(Kind::OtherWorker(_)));
 
     let stranger = rig.hop_at(9, rig.worker(2).address());
     let answer = rig.put(id(1), b"x", &[rig.hop(1), stranger]).await.unwrap();

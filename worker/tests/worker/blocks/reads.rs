@@ -1,6 +1,8 @@
 //! Tests that blocks are served correctly or with a typed error, and that the leader is told of
 //! damage.
 
+use std::assert_matches;
+
 use tonic::Code;
 use vivat_proto::error::detail_of;
 use vivat_proto::v1;
@@ -30,10 +32,7 @@ async fn damaged_copy_is_never_served_and_the_leader_is_told() {
         harm(&rig.block_files(1)[0]);
         let status = rig.get(id(1), &rig.hop(1)).await.unwrap_err();
         assert_eq!(status.code(), Code::DataLoss, "{what}: {status:?}");
-        assert!(
-            matches!(detail_of(&status), Some(Kind::BlockDamaged(_))),
-            "{what}"
-        );
+        assert_matches!(detail_of(&status), Some(Kind::BlockDamaged(_)), "{what}");
         let told = |state: &crate::leader::State| {
             let mut lost = state.lost_blocks.iter();
             lost.any(|(_, blocks)| blocks.contains(&id(1)))
@@ -42,10 +41,7 @@ async fn damaged_copy_is_never_served_and_the_leader_is_told() {
         // The block is gone now, and can be written again.
         let status = rig.get(id(1), &rig.hop(1)).await.unwrap_err();
         assert_eq!(status.code(), Code::NotFound, "{what}");
-        assert!(
-            matches!(detail_of(&status), Some(Kind::BlockGone(_))),
-            "{what}"
-        );
+        assert_matches!(detail_of(&status), Some(Kind::BlockGone(_)), "{what}");
         rig.put(id(1), &content, &[rig.hop(1)]).await.unwrap();
         assert!(rig.get(id(1), &rig.hop(1)).await.unwrap() == content);
     }
@@ -161,5 +157,5 @@ async fn verification_tells_right_copies_from_damaged_and_missing_ones() {
         ..request
     };
     let status = client.verify_blocks(other).await.unwrap_err();
-    assert!(matches!(detail_of(&status), Some(Kind::OtherWorker(_))));
+    assert_matches!(detail_of(&status), Some(Kind::OtherWorker(_)));
 }

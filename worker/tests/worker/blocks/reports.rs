@@ -1,5 +1,6 @@
 //! Tests what the leader is told about blocks, and how its orders are followed.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -219,6 +220,6 @@ async fn store_that_cannot_be_opened_is_named() {
     std::fs::write(rig.dir(1).join("store"), "a file").unwrap();
     let config = WorkerConfig::new(rig.dir(1), vec![rig.leader.address()]);
     let error = Worker::start(config).unwrap_err();
-    assert!(matches!(error, StartError::Blocks { .. }), "{error}");
+    assert_matches!(error, StartError::Blocks { .. });
     assert!(error.to_string().contains("store"), "{error}");
 }

@@ -2,6 +2,7 @@
 
 mod data;
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -167,7 +168,7 @@ impl FakeLeader {
     /// Waits for the report of a map attempt, which must have succeeded.
     pub async fn await_mapped(&self, attempt: AttemptId) {
         let outcome = self.outcome(attempt).await;
-        assert!(matches!(outcome, Outcome::Mapped { .. }), "{outcome:?}");
+        assert_matches!(outcome, Outcome::Mapped { .. });
     }
 }
 

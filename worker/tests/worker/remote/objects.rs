@@ -1,5 +1,6 @@
 //! Tests with a real store: lists, ranges, faults and outputs.
 
+use std::assert_matches;
 use std::sync::atomic::Ordering;
 
 use object_store::ObjectStoreExt;
@@ -65,10 +66,7 @@ fn globs_directories_and_names_are_listed_as_a_shell_would() {
                 .files(90, &["s3://no-such-bucket/x/*"])
                 .await
                 .unwrap_err();
-            assert!(
-                matches!(bucket, FailureCause::InputNotFound { .. }),
-                "{bucket}"
-            );
+            assert_matches!(bucket, FailureCause::InputNotFound { .. });
         },
     );
 }
@@ -314,15 +312,9 @@ fn what_a_job_without_a_commit_wrote_is_deleted_when_it_has_ended() {
             assert_eq!(store.keys("out").await, left);
             // An object that no job wrote prevents an output.
             let refused = bench.plan(3, &spec).await.unwrap_err();
-            assert!(
-                matches!(refused, FailureCause::OutputExists { .. }),
-                "{refused}"
-            );
+            assert_matches!(refused, FailureCause::OutputExists { .. });
             let unfinished = bench.files(4, &[&url("out/")]).await.unwrap_err();
-            assert!(
-                matches!(unfinished, FailureCause::InvalidInput { .. }),
-                "{unfinished}"
-            );
+            assert_matches!(unfinished, FailureCause::InvalidInput { .. });
         },
     );
 }

@@ -1,5 +1,6 @@
 //! Tests web servers that behave in different ways.
 
+use std::assert_matches;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
@@ -257,9 +258,6 @@ async fn page_with_another_tag_than_planned_is_a_changed_input() {
     server.habits.changed.store(true, Ordering::Relaxed);
     for outcome in bench.map(1, &spec, &chunks).await {
         let found = cause(&outcome);
-        assert!(
-            matches!(found, FailureCause::InputChanged { .. }),
-            "{found}"
-        );
+        assert_matches!(found, FailureCause::InputChanged { .. });
     }
 }

@@ -212,6 +212,8 @@ impl Extreme {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -252,6 +254,6 @@ mod tests {
         read.take_text(b"01.02.2026", Ordering::Less);
         assert_eq!(read, least);
         read.take_text(b"31.12.2025", Ordering::Less);
-        assert!(matches!(read.answer(), Answer::Text(b"31.12.2025")));
+        assert_matches!(read.answer(), Answer::Text(b"31.12.2025"));
     }
 }
