@@ -9,6 +9,7 @@ use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{MicrosoftAzure, MicrosoftAzureBuilder};
 use object_store::client::HttpConnector;
 use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
+use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::sources::{GCLOUD_FILE, gcloud_file};
 use super::values::{self, Form};
@@ -125,12 +126,21 @@ fn configure<B: Default, K: FromStr>(settings: &Settings, set: impl Fn(B, K, Str
     settings
         .values
         .iter()
-        .map(|(key, setting)| (key.to_ascii_lowercase(), setting.value.clone()))
+        .map(|(key, setting)| (key.to_ascii_lowercase(), library_value(key, &setting.value)))
         .chain(timeouts)
         .filter_map(|(key, value)| Some((key.parse().ok()?, value)))
         .fold(B::default(), |builder, (key, value)| {
             set(builder, key, value)
         })
+}
+
+/// The library takes only ASCII in a header, so it gets `Zo%C3%AB` for the user agent `Zoë`.
+fn library_value(key: &str, value: &str) -> String {
+    if key == "USER_AGENT" {
+        utf8_percent_encode(value, CONTROLS).to_string()
+    } else {
+        value.to_owned()
+    }
 }
 
 pub(in crate::remote) fn no_retries() -> RetryConfig {

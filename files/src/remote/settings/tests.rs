@@ -129,6 +129,15 @@ async fn no_setting_panics_and_a_refusal_names_its_origin_but_not_its_value() {
     }
 }
 
+#[tokio::test]
+async fn user_agent_may_have_letters_beyond_ascii() {
+    let mut settings = Settings::new(Scheme::S3, Origin::Environment);
+    settings.set("AWS_ACCESS_KEY_ID", "a");
+    settings.set("AWS_SECRET_ACCESS_KEY", "b");
+    settings.set("AWS_USER_AGENT", "Zoë's loader");
+    assert_eq!(refusal(settings).await, None);
+}
+
 #[test]
 fn no_text_of_a_profile_panics_or_is_quoted() {
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -55,9 +55,7 @@ impl Form {
     /// Returns the form of the setting with this canonical name.
     pub(super) fn from_key(key: &str) -> Self {
         match key {
-            "AWS_ACCESS_KEY_ID" | "AWS_SSE_KMS_KEY_ID" | "DEFAULT_CONTENT_TYPE" | "USER_AGENT" => {
-                Self::Token
-            }
+            "AWS_ACCESS_KEY_ID" | "AWS_SSE_KMS_KEY_ID" | "DEFAULT_CONTENT_TYPE" => Self::Token,
             "AWS_REGION" | "AZURE_STORAGE_ACCOUNT_NAME" | "AZURE_STORAGE_TENANT_ID" => Self::Name,
             "GCE_METADATA_HOST" | "GCE_METADATA_IP" | "GCE_METADATA_ROOT" => Self::Host,
             "AWS_ENDPOINT"
