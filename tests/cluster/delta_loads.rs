@@ -19,7 +19,7 @@ pub const POINTS: [&str; 4] = [
 ];
 const SHARED_POINTS: [&str; 2] = ["part-done", "commit-begin"];
 
-const PACKAGES: &str = "deltalake==1.7.0 pyarrow==26.0.1";
+const PACKAGES: &str = "deltalake==1.8.0 pyarrow==27.0.0";
 const ROWS_PER_FILE: usize = 30;
 const ENDS_WITHIN: Duration = Duration::from_secs(120);
 const EXIT_CONFLICT: i32 = 4;
