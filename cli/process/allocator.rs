@@ -12,12 +12,14 @@ use mimalloc::sys::{
 /// How long freed pages are kept, in milliseconds; read once, before `main`.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
 const LARGE_BLOCK_KIB: c_long = 4 << 10;
+/// In this mode of `allow_thp`, the allocator uses huge pages and may release a part of one.
+const SPLIT_HUGE_PAGES: c_long = 1;
 
 /// Makes the allocator release all freed memory after [`PURGE_DELAY`]. By default it waits four
 /// times as long, and keeps every free range that is smaller than a huge page.
 pub fn release_freed_memory_on_time() {
     set_default("MIMALLOC_ARENA_PURGE_MULT", mi_option_arena_purge_mult, 1);
-    set_default("MIMALLOC_ALLOW_THP", mi_option_allow_thp, 1);
+    set_default("MIMALLOC_ALLOW_THP", mi_option_allow_thp, SPLIT_HUGE_PAGES);
 }
 
 /// Makes a worker release large blocks without a delay. Otherwise the next task fills new ones

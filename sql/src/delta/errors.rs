@@ -4,6 +4,7 @@ use std::error::Error as _;
 
 use delta_kernel::{Error, KernelError};
 
+/// Converts any error of the kernel, and keeps an empty log recognizable.
 pub(super) fn kernel_error(error: Error) -> KernelError {
     match error {
         Error::Kernel(error) => error,
@@ -18,6 +19,7 @@ fn is_empty_log(cause: Option<&(dyn std::error::Error + 'static)>) -> bool {
     matches!(cause, Some(KernelError::EmptyLog))
 }
 
+/// Returns the cause of an error that the kernel has wrapped, as it does with `RUST_BACKTRACE`.
 pub(super) fn without_backtrace(error: KernelError) -> KernelError {
     match error {
         KernelError::Backtraced { source, .. } => without_backtrace(*source),

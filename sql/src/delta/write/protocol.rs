@@ -37,9 +37,9 @@ const COLUMN_RULES: [(&str, &str); 3] = [
     ("delta.generationExpression", "the generated column"),
     ("delta.identity.", "the identity column"),
 ];
-/// The further features whose demands on commits and vacuums Vivat knows. The kernel accepts more,
-/// and each of its releases adds some. With those, a catalogue or another format may name files
-/// that the log does not, or the log must not be cleaned.
+/// Vivat can write and vacuum tables with these features, beside the legacy ones. The kernel
+/// accepts more, and each of its releases adds some. With those, a catalogue or another format may
+/// name files that the log does not, or the log must not be cleaned.
 const KNOWN_FEATURES: [TableFeature; 16] = [
     TableFeature::AllowColumnDefaults,
     TableFeature::ClusteredTable,

@@ -3,14 +3,15 @@
 //! The translation may match more rows than the condition, but never fewer:
 //! `day = 3 and lower(name) = 'a'` becomes `day = 3`.
 //!
-//! It travels from a task to the commit as JSON. Those two may run on different releases, so the
-//! names of the types' variants and fields must not change.
+//! The translation travels from a task to the commit as JSON. Those two may run on different
+//! releases, so the names of the types' variants and fields must not change.
 
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use delta_kernel::expressions::{Expression, Predicate, Scalar};
 use serde::{Deserialize, Serialize};
 
+/// A condition that the kernel can test against the statistics of a file.
 #[derive(Serialize, Deserialize)]
 enum Reach {
     Not(Box<Self>),
@@ -53,7 +54,8 @@ enum Operand {
     Literal(Literal),
 }
 
-/// It lacks floats and decimals, because their statistics ignore NaN or are rounded.
+/// A constant of a condition. Floats and decimals are left out, because their statistics ignore NaN
+/// or are rounded.
 #[derive(Serialize, Deserialize)]
 enum Literal {
     Byte(i8),
