@@ -198,7 +198,10 @@ async fn proposal_for_an_old_term_is_not_written() {
         .propose(None, vec![command()])
         .await;
     let leader_id = handle.status().node_id;
-    assert_matches!(refused, Err(ProposeError::NotLeader { leader: Some(id), .. }) if id == leader_id);
+    assert_matches!(
+        refused,
+        Err(ProposeError::NotLeader { leader: Some(id), .. }) if id == leader_id
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

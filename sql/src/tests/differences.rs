@@ -91,7 +91,11 @@ fn changed_value_gets_one_remark_in_one_task_and_in_stages() {
         let (words, selected) = line.split_once(": ").unwrap();
         for split_bytes in [ONE_TASK, files.tiny_splits()] {
             let found = remarks(&files, split_bytes, selected);
-            assert_matches!(&found[..], [text] if text.contains(words), "{selected}, splits of {split_bytes}: {found:?}");
+            assert_matches!(
+                &found[..],
+                [text] if text.contains(words),
+                "{selected}, splits of {split_bytes}: {found:?}"
+            );
         }
     }
 }
