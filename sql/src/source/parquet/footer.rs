@@ -39,6 +39,12 @@ pub(super) fn for_decoder(footer: ParquetMetaData, display: &str) -> Result<Arc<
     let hint = encode_arrow_schema(&Schema::new(columns));
     let entries = vec![KeyValue::new(ARROW_SCHEMA_META_KEY.to_owned(), hint)];
 
+    // Most files need no other correction. The library copies all row groups to make one.
+    if *root == *own.schema() && own.num_rows() == rows_of(&footer) {
+        let hinted = footer.into_builder().set_key_value_metadata(Some(entries));
+        return Ok(Arc::new(hinted.set_page_index(None).build()));
+    }
+
     let corrected = FileMetaData::new(
         own.version(),
         rows_of(&footer),
