@@ -188,8 +188,6 @@ fn route_to(address: SocketAddr) -> std::io::Result<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    use std::assert_matches;
-
     use super::*;
 
     #[test]
@@ -199,7 +197,9 @@ mod tests {
         std::fs::write(&file, "tea at five\n").unwrap();
         let party = Invitation::read("one:7070,two:7070", Some(&file)).unwrap();
         assert_eq!(party.masters(), ["one:7070", "two:7070"]);
-        assert_matches!(party, Invitation::Password { password, .. } if password == b"tea at five");
+        assert!(
+            matches!(party, Invitation::Password { password, .. } if password == b"tea at five")
+        );
         assert!(Invitation::read("one:7070", None).is_err());
         assert!(Invitation::read("one", Some(&file)).is_err());
         std::fs::write(&file, "\nx").unwrap();
