@@ -6,7 +6,7 @@ use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, Connection, ServerConnection};
+use rustls::{ClientConnection, Connection, NamedGroup, ServerConnection};
 use vivat_identity::{
     Admission, Authority, Credential, Dialled, IdentityError, Keyring, PendingCredential, Spoken,
     Validity, files, key_digest, shown,
@@ -105,6 +105,8 @@ fn secrets_of_cert_manager_are_an_authority_and_an_identity_that_its_masters_acc
         carry(&mut listener, &mut caller);
     }
     assert!(!caller.is_handshaking() && !listener.is_handshaking());
+    let exchange = caller.negotiated_key_exchange_group().unwrap();
+    assert_eq!(exchange.name(), NamedGroup::X25519);
 }
 
 /// The log has the digest from the request, and listeners compare it with that of the certificate.
