@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
+use rustix::thread::disable_transparent_huge_pages;
 use tokio::runtime::Builder;
 use vivat_client::LeaderClient;
 use vivat_core::limits::{KEPT_KEYS_MAX, SCHEDULES_MAX};
@@ -76,6 +77,8 @@ pub fn run(_options: &Options) {
 /// Fills the masters' table of keys in this process, which has their allocator. A million real jobs
 /// would take hours.
 fn keys() {
+    // Masters have no huge pages, which would add their unused parts to the figure.
+    let _unknown = disable_transparent_huge_pages(true);
     let pid = u64::from(std::process::id());
     let before_kib = resident_kib(pid);
     let mut keys = KeptKeys::default();
