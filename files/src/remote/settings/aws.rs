@@ -263,14 +263,16 @@ fn add_connection(settings: &mut Settings, profile: &Profile) {
 
 /// Remarks on the variables with which AWS's tools would choose another server.
 fn remark_on_endpoint_switches(settings: &mut Settings) {
-    let name = if settings.has(ENDPOINT) {
-        "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"
+    let switches: &[&str] = if settings.has(ENDPOINT) {
+        &["AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"]
     } else {
-        "AWS_USE_FIPS_ENDPOINT"
+        &["AWS_USE_FIPS_ENDPOINT", "AWS_USE_DUALSTACK_ENDPOINT"]
     };
-    if settings.is_on(name) {
-        let text = format!("Vivat does not follow {name}: choose the server with {ENDPOINT}");
-        settings.remarks.push(SettingsRemark::new(text));
+    for name in switches {
+        if settings.is_on(name) {
+            let text = format!("Vivat does not follow {name}: choose the server with {ENDPOINT}");
+            settings.remarks.push(SettingsRemark::new(text));
+        }
     }
 }
 

@@ -108,6 +108,9 @@ pub(super) fn s3_builder(settings: &Settings) -> AmazonS3Builder {
             AmazonS3ConfigKey::ContainerAuthorizationTokenFile,
             "/dev/null",
         )
+        // The library would follow `AWS_USE_DUALSTACK_ENDPOINT`, and move a working job to another
+        // server.
+        .with_use_dualstack_endpoint(false)
         .with_retry(no_retries());
     match settings.get("AWS_METADATA_ENDPOINT") {
         Some(url) => builder.with_metadata_endpoint(url.value.trim_end_matches('/')),

@@ -1,6 +1,7 @@
 //! Gives the library wrong settings of all kinds. No request leaves the process.
 
 use std::fs;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use object_store::client::{
@@ -8,6 +9,7 @@ use object_store::client::{
 };
 use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, ObjectStoreExt};
+use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -29,7 +31,7 @@ const NAMES: &str = "ACCESS_KEY_ID SECRET_ACCESS_KEY SESSION_TOKEN REGION DEFAUL
     STORAGE_ENCRYPTION_KEY ALLOW_HTTP ALLOW_INVALID_CERTIFICATES DEFAULT_CONTENT_TYPE HTTP1_ONLY
     HTTP2_ONLY HTTP2_KEEP_ALIVE_INTERVAL HTTP2_KEEP_ALIVE_TIMEOUT HTTP2_KEEP_ALIVE_WHILE_IDLE
     HTTP2_MAX_FRAME_SIZE POOL_IDLE_TIMEOUT POOL_MAX_IDLE_PER_HOST PROXY_URL PROXY_CA_CERTIFICATE
-    PROXY_EXCLUDES RANDOMIZE_ADDRESSES READ_TIMEOUT TIMEOUT USER_AGENT USE_DUALSTACK_ENDPOINT";
+    PROXY_EXCLUDES RANDOMIZE_ADDRESSES READ_TIMEOUT TIMEOUT USER_AGENT";
 /// Values are made of up to three of these pieces.
 const PIECES: &str = "hunter2|true|0|https://|https://hunter2|http:|mailto:|/|:99999|xn--|[|@|?|#|%\
     |\n|\0| |é|<|`|\\|=|.|{}|500000000000y|sse-c|https://a%7Bb";
@@ -48,13 +50,15 @@ const SETUPS: [(Scheme, &str); 9] = [
 ];
 
 /// It parses options and URLs as the real client does, and answers every request with 404.
-#[derive(Debug, Clone)]
-struct Offline;
+#[derive(Debug, Clone, Default)]
+struct Offline {
+    requests: Arc<Mutex<Vec<HttpRequest>>>,
+}
 
 impl HttpConnector for Offline {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         ReqwestConnector::default().connect(&options.clone().with_no_system_certificates(true))?;
-        Ok(HttpClient::new(Self))
+        Ok(HttpClient::new(self.clone()))
     }
 }
 
@@ -62,6 +66,7 @@ impl HttpConnector for Offline {
 impl HttpService for Offline {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         url::Url::parse(&request.uri().to_string()).unwrap();
+        self.requests.lock().push(request);
         let mut answer = HttpResponse::new(String::new().into());
         *answer.status_mut() = reqwest::StatusCode::NOT_FOUND;
         Ok(answer)
@@ -72,7 +77,7 @@ impl HttpService for Offline {
 async fn refusal(settings: Settings) -> Option<String> {
     let built = settings
         .check(false)
-        .and_then(|checked| checked.build("b", &Offline));
+        .and_then(|checked| checked.build("b", &Offline::default()));
     let store: Box<dyn ObjectStore> = match built {
         Ok(Client::S3(store)) => Box::new(store),
         Ok(Client::Google(store)) => Box::new(store),
@@ -125,6 +130,33 @@ async fn no_setting_panics_and_a_refusal_names_its_origin_but_not_its_value() {
                     "{setup}, case {case}: {message}"
                 );
             }
+        }
+    }
+}
+
+/// Returns the only request with which a store of S3 is asked for an object, under one setting.
+async fn request_with(name: &str, value: &str) -> HttpRequest {
+    let mut settings = Settings::new(Scheme::S3, Origin::Environment);
+    settings.set("AWS_ACCESS_KEY_ID", "a");
+    settings.set("AWS_SECRET_ACCESS_KEY", "b");
+    settings.set("AWS_REGION", "eu-west-1");
+    settings.set(name, value);
+    let offline = Offline::default();
+    let Ok(Client::S3(store)) = settings.check(false).unwrap().build("b", &offline) else {
+        panic!("{name}={value} gives no client of S3");
+    };
+    assert!(store.head(&Path::from("a")).await.is_err());
+    let mut requests = offline.requests.lock();
+    assert_eq!(requests.len(), 1);
+    requests.remove(0)
+}
+
+#[tokio::test]
+async fn switches_of_endpoints_do_not_choose_another_server() {
+    for name in ["AWS_USE_DUALSTACK_ENDPOINT", "AWS_USE_FIPS_ENDPOINT"] {
+        for value in ["true", "no switch"] {
+            let request = request_with(name, value).await;
+            assert_eq!(request.uri(), "https://s3.eu-west-1.amazonaws.com/b/a");
         }
     }
 }
