@@ -88,6 +88,8 @@ fn keys() {
         keys.insert(owner, hash, number, JobId(number), number);
     }
     let mib = resident_kib(pid).saturating_sub(before_kib) / 1024;
+    // The plain programs and the peers of later benchmarks inherit this setting.
+    let _unknown = disable_transparent_huge_pages(false);
     let kept: u64 = keys
         .usage(&Caller::Local, 0)
         .iter()
