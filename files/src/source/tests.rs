@@ -68,8 +68,10 @@ fn brackets_in_the_directory_where_the_user_stands_are_no_glob() {
     let found = list(&[typed(&stands, "*.txt")]).unwrap();
     assert_eq!(found[0].path, stands.join("a.txt").to_str().unwrap());
     assert_eq!(found.len(), 1);
-    assert_matches!(displays(&[typed(&stands, "b.txt")]),
-        Err(FailureCause::InputNotFound { path }) if path == "b.txt");
+    assert_matches!(
+        displays(&[typed(&stands, "b.txt")]),
+        Err(FailureCause::InputNotFound { path }) if path == "b.txt"
+    );
 }
 
 #[test]
@@ -115,8 +117,10 @@ fn directory_stands_for_the_files_in_it_but_not_for_markers_and_hidden_ones() {
     assert_eq!(within.unwrap(), ["./1.txt", "./2.txt"]);
     fs::create_dir(temp.path().join("empty")).unwrap();
     fs::write(temp.path().join("empty/_SUCCESS"), "").unwrap();
-    assert_matches!(displays(&[typed(temp.path(), "empty")]),
-        Err(FailureCause::InputNotFound { path }) if path.starts_with("empty: "));
+    assert_matches!(
+        displays(&[typed(temp.path(), "empty")]),
+        Err(FailureCause::InputNotFound { path }) if path.starts_with("empty: ")
+    );
 }
 
 #[test]
@@ -138,8 +142,10 @@ fn links_are_followed_and_those_that_lead_back_are_not() {
         );
     }
     symlink(at("nowhere"), at("data/dead")).unwrap();
-    assert_matches!(displays(&[typed(temp.path(), "data")]),
-        Err(FailureCause::InputNotFound { path }) if path.starts_with("data/dead: a link"));
+    assert_matches!(
+        displays(&[typed(temp.path(), "data")]),
+        Err(FailureCause::InputNotFound { path }) if path.starts_with("data/dead: a link")
+    );
 }
 
 #[test]
@@ -159,8 +165,10 @@ fn pattern_takes_files_and_of_a_result_its_parts() {
     let markers = ["counts/_SUCCESS", "counts/_manifest.json", "counts/_notes"];
     assert_eq!(found("counts/_*").unwrap(), markers);
     assert_eq!(found("counts/_SUCCESS").unwrap(), ["counts/_SUCCESS"]);
-    assert_matches!(found("counts/old*"),
-        Err(FailureCause::InputNotFound { path }) if path.contains("counts/old*/**"));
+    assert_matches!(
+        found("counts/old*"),
+        Err(FailureCause::InputNotFound { path }) if path.contains("counts/old*/**")
+    );
 }
 
 #[test]

@@ -385,9 +385,13 @@ fn run_is_blocked_after_a_quarter_of_an_hour_without_workers() {
         assert_eq!(waits.update(runner.state(), &nobody, age_ms), []);
     }
     let commands = waits.update(runner.state(), &nobody, BLOCKED_AFTER_MS + 5);
-    assert_matches!(&commands[..], [Command::Schedule {
-        command: ScheduleCommand::NoteBlocked { reason: Some(reason), .. }, ..
-    }] if reason.contains("start a worker"));
+    assert_matches!(
+        &commands[..],
+        [Command::Schedule {
+            command: ScheduleCommand::NoteBlocked { reason: Some(reason), .. },
+            ..
+        }] if reason.contains("start a worker")
+    );
 
     runner.check("note-blocked a job-1 reason=alone", "job-2 ended");
     assert_eq!(report(&runner, "a").blocked_by.as_deref(), Some("alone"));

@@ -357,8 +357,10 @@ fn snapshot_of_a_former_format_is_refused_by_its_version() {
     for version in [2, 3, 4, 5, 6, 7] {
         let bytes = bytes_of(&fs::read_to_string(golden(version)).unwrap());
         let refused = decode(&bytes).unwrap_err();
-        assert_matches!(refused,
-                SnapshotError::Version { found, supported: 10 } if found == version);
+        assert_matches!(
+            refused,
+            SnapshotError::Version { found, supported: 10 } if found == version
+        );
     }
 }
 

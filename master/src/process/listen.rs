@@ -166,7 +166,9 @@ mod tests {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = taken.local_addr().unwrap().to_string();
         let refused = bind(&Listen::Address(address.clone()), None);
-        assert_matches!(refused,
-            Err(StartError::PortInUse { address: named }) if named == address);
+        assert_matches!(
+            refused,
+            Err(StartError::PortInUse { address: named }) if named == address
+        );
     }
 }
