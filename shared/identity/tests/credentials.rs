@@ -69,6 +69,33 @@ fn carry(from: &mut Connection, to: &mut Connection) {
     }
 }
 
+/// Returns the caller's end of a connection, whose handshake must end within two round trips.
+fn connect(caller: &Keyring, master: &Keyring) -> Connection {
+    let name = ServerName::try_from("vivat").unwrap();
+    let caller = ClientConnection::new(caller.client(Dialled::Master, Spoken::Http2), name);
+    let listener = ServerConnection::new(master.server(Admission::Known, Spoken::Http2));
+    let mut caller = Connection::Client(caller.unwrap());
+    let mut listener = Connection::Server(listener.unwrap());
+    for _ in 0..2 {
+        carry(&mut caller, &mut listener);
+        carry(&mut listener, &mut caller);
+    }
+    assert!(!caller.is_handshaking() && !listener.is_handshaking());
+    caller
+}
+
+#[test]
+fn nodes_exchange_keys_with_x25519() {
+    let authority = Authority::create().unwrap();
+    let [worker, master] = ["worker/attic", "master/0"].map(|name| {
+        let credential = authority.credential(&identity(name), day()).unwrap();
+        Keyring::new(credential).unwrap()
+    });
+    let connection = connect(&worker, &master);
+    let exchange = connection.negotiated_key_exchange_group().unwrap();
+    assert_eq!(exchange.name(), NamedGroup::X25519);
+}
+
 /// The certificates have the fields and the text types that cert-manager writes.
 #[test]
 fn secrets_of_cert_manager_are_an_authority_and_an_identity_that_its_masters_accept() {
@@ -95,18 +122,7 @@ fn secrets_of_cert_manager_are_an_authority_and_an_identity_that_its_masters_acc
     let master = Keyring::new(master).unwrap();
     let admin = Keyring::load(&admin.path().join("admin.pem")).unwrap();
     assert_eq!(admin.identity(), identity("client/admin/operator"));
-    let name = ServerName::try_from("vivat").unwrap();
-    let caller = ClientConnection::new(admin.client(Dialled::Master, Spoken::Http2), name);
-    let listener = ServerConnection::new(master.server(Admission::Known, Spoken::Http2));
-    let mut caller = Connection::Client(caller.unwrap());
-    let mut listener = Connection::Server(listener.unwrap());
-    for _ in 0..2 {
-        carry(&mut caller, &mut listener);
-        carry(&mut listener, &mut caller);
-    }
-    assert!(!caller.is_handshaking() && !listener.is_handshaking());
-    let exchange = caller.negotiated_key_exchange_group().unwrap();
-    assert_eq!(exchange.name(), NamedGroup::X25519);
+    connect(&admin, &master);
 }
 
 /// The log has the digest from the request, and listeners compare it with that of the certificate.

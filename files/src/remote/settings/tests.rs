@@ -8,13 +8,13 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
 };
 use object_store::path::Path;
-use object_store::{ClientOptions, ObjectStore, ObjectStoreExt};
+use object_store::{ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreExt};
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use super::{Client, Origin, Scheme, Settings, names};
+use super::{CheckedSettings, Client, Origin, Scheme, Settings, SettingsRemark, names};
 
 /// The names of settings, without their store's prefix. `AZURE_USE_AZURE_CLI` would run a program.
 const NAMES: &str = "ACCESS_KEY_ID SECRET_ACCESS_KEY SESSION_TOKEN REGION DEFAULT_REGION BUCKET
@@ -52,12 +52,19 @@ const SETUPS: [(Scheme, &str); 9] = [
 /// It parses options and URLs as the real client does, and answers every request with 404.
 #[derive(Debug, Clone, Default)]
 struct Offline {
-    requests: Arc<Mutex<Vec<HttpRequest>>>,
+    seen: Arc<Mutex<Seen>>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Seen {
+    user_agent: Option<String>,
+    urls: Vec<String>,
 }
 
 impl HttpConnector for Offline {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         ReqwestConnector::default().connect(&options.clone().with_no_system_certificates(true))?;
+        self.seen.lock().user_agent = options.get_config_value(&ClientConfigKey::UserAgent);
         Ok(HttpClient::new(self.clone()))
     }
 }
@@ -65,8 +72,8 @@ impl HttpConnector for Offline {
 #[async_trait]
 impl HttpService for Offline {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        url::Url::parse(&request.uri().to_string()).unwrap();
-        self.requests.lock().push(request);
+        let url = url::Url::parse(&request.uri().to_string()).unwrap();
+        self.seen.lock().urls.push(url.into());
         let mut answer = HttpResponse::new(String::new().into());
         *answer.status_mut() = reqwest::StatusCode::NOT_FOUND;
         Ok(answer)
@@ -134,40 +141,39 @@ async fn no_setting_panics_and_a_refusal_names_its_origin_but_not_its_value() {
     }
 }
 
-/// Returns the only request with which a store of S3 is asked for an object, under one setting.
-async fn request_with(name: &str, value: &str) -> HttpRequest {
+/// Asks a store of S3 for an object, under one further setting.
+async fn ask_with(name: &str, value: &str) -> (CheckedSettings, Seen) {
     let mut settings = Settings::new(Scheme::S3, Origin::Environment);
     settings.set("AWS_ACCESS_KEY_ID", "a");
     settings.set("AWS_SECRET_ACCESS_KEY", "b");
     settings.set("AWS_REGION", "eu-west-1");
     settings.set(name, value);
+    let settings = settings.check(false).unwrap();
     let offline = Offline::default();
-    let Ok(Client::S3(store)) = settings.check(false).unwrap().build("b", &offline) else {
+    let Ok(Client::S3(store)) = settings.build("b", &offline) else {
         panic!("{name}={value} gives no client of S3");
     };
     assert!(store.head(&Path::from("a")).await.is_err());
-    let mut requests = offline.requests.lock();
-    assert_eq!(requests.len(), 1);
-    requests.remove(0)
+    let seen = offline.seen.lock().clone();
+    (settings, seen)
 }
 
 #[tokio::test]
-async fn switches_of_endpoints_do_not_choose_another_server() {
+async fn switches_of_endpoints_get_a_remark_and_choose_no_other_server() {
     for name in ["AWS_USE_DUALSTACK_ENDPOINT", "AWS_USE_FIPS_ENDPOINT"] {
-        for value in ["true", "no switch"] {
-            let request = request_with(name, value).await;
-            assert_eq!(request.uri(), "https://s3.eu-west-1.amazonaws.com/b/a");
+        for (value, is_on) in [("true", true), ("no switch", false)] {
+            let (settings, seen) = ask_with(name, value).await;
+            assert_eq!(seen.urls, ["https://s3.eu-west-1.amazonaws.com/b/a"]);
+            let is_named = |remark: &SettingsRemark| remark.text.contains(name);
+            assert_eq!(settings.remarks().iter().any(is_named), is_on, "{name}");
         }
     }
 }
 
 #[tokio::test]
 async fn user_agent_may_have_letters_beyond_ascii() {
-    let mut settings = Settings::new(Scheme::S3, Origin::Environment);
-    settings.set("AWS_ACCESS_KEY_ID", "a");
-    settings.set("AWS_SECRET_ACCESS_KEY", "b");
-    settings.set("AWS_USER_AGENT", "Zoë's loader");
-    assert_eq!(refusal(settings).await, None);
+    let (_, seen) = ask_with("AWS_USER_AGENT", "Zoë's loader").await;
+    assert_eq!(seen.user_agent.as_deref(), Some("Zo%C3%AB's loader"));
 }
 
 #[test]

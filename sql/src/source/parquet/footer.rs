@@ -39,7 +39,8 @@ pub(super) fn for_decoder(footer: ParquetMetaData, display: &str) -> Result<Arc<
     let hint = encode_arrow_schema(&Schema::new(columns));
     let entries = vec![KeyValue::new(ARROW_SCHEMA_META_KEY.to_owned(), hint)];
 
-    // Most files need no other correction. The library copies all row groups to make one.
+    // Most files need no other correction. Changing the schema or the number of rows copies all
+    // row groups.
     if *root == *own.schema() && own.num_rows() == rows_of(&footer) {
         let hinted = footer.into_builder().set_key_value_metadata(Some(entries));
         return Ok(Arc::new(hinted.set_page_index(None).build()));
@@ -100,4 +101,24 @@ pub(super) fn columns_of(footer: &ParquetMetaData) -> Result<Fields> {
         }
         leaf
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use parquet::file::metadata::RowGroupMetaData;
+
+    use super::*;
+
+    #[test]
+    fn footer_that_needs_no_correction_keeps_its_row_groups_without_a_copy() {
+        let root = Type::group_type_builder("root").build().unwrap();
+        let schema = Arc::new(SchemaDescriptor::new(Arc::new(root)));
+        let group = RowGroupMetaData::builder(schema.clone()).set_num_rows(3);
+        let own = FileMetaData::new(1, 3, None, None, schema, None);
+        let footer = ParquetMetaData::new(own, vec![group.build().unwrap()]);
+
+        let ready = for_decoder(footer.clone(), "a.parquet").unwrap();
+        assert!(has_key(&ready, ARROW_SCHEMA_META_KEY));
+        assert_eq!(ready.row_groups().as_ptr(), footer.row_groups().as_ptr());
+    }
 }
