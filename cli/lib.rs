@@ -154,7 +154,7 @@ fn run_command() -> ExitCode {
         Ok(invocation) => {
             if matches!(invocation.cli.command, args::Command::Worker(_)) {
                 process::allocator::restart_with_short_purge_delay(&arguments);
-                process::allocator::release_large_blocks_at_once();
+                process::allocator::release_large_ranges_at_once();
             }
             run(invocation)
         }

@@ -11,7 +11,8 @@ use mimalloc::sys::{
 
 /// How long freed pages are kept, in milliseconds; read once, before `main`.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
-const LARGE_BLOCK_KIB: c_long = 4 << 10;
+/// The allocator serves blocks of over 10 KiB from ranges that are at least this large.
+const LARGE_RANGE_KIB: c_long = 256;
 /// In this mode of `allow_thp`, the allocator uses huge pages and may release a part of one.
 const SPLIT_HUGE_PAGES: c_long = 1;
 
@@ -22,13 +23,14 @@ pub fn release_freed_memory_on_time() {
     set_default("MIMALLOC_ALLOW_THP", mi_option_allow_thp, SPLIT_HUGE_PAGES);
 }
 
-/// Makes a worker release large blocks without a delay. Otherwise the next task fills new ones
-/// before those of the last task are gone, which takes a quarter more memory.
-pub fn release_large_blocks_at_once() {
+/// Makes a worker release large free ranges without a delay. The allocator looks for ranges whose
+/// delay is over only after thousands of allocations. By then the next task has filled new ones,
+/// which takes a quarter more memory.
+pub fn release_large_ranges_at_once() {
     set_default(
         "MIMALLOC_ARENA_PURGE_IMMEDIATE_SIZE",
         mi_option_arena_purge_immediate_size,
-        LARGE_BLOCK_KIB,
+        LARGE_RANGE_KIB,
     );
 }
 
