@@ -10,7 +10,7 @@ use crate::{control, hand_over, leader_kill, workloads};
 /// The new binary may need this many times the time or the memory of the old one.
 const GOAL: f64 = 1.05;
 const RUNS_DEFAULT: usize = 9;
-/// What is compared if nothing is named. Every other workload can be named, too.
+/// What is compared if nothing is named. Other workloads can be named, except those in Python.
 const ROWS: [&str; 10] = [
     "word-count",
     "grep",
