@@ -11,13 +11,13 @@ use mimalloc::sys::{
 
 /// How long freed pages are kept, in milliseconds; read once, before `main`.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
-/// The allocator serves blocks of over 10 KiB from ranges that are at least this large.
+/// A worker releases free ranges of this size or more at once. They hold all blocks of over 10 KiB.
 const LARGE_RANGE_KIB: c_long = 256;
 /// In this mode of `allow_thp`, the allocator uses huge pages and may release a part of one.
 const SPLIT_HUGE_PAGES: c_long = 1;
 
-/// Makes the allocator release all freed memory after [`PURGE_DELAY`]. By default it waits four
-/// times as long, and keeps every free range that is smaller than a huge page.
+/// Lets the allocator release any freed memory once [`PURGE_DELAY`] is over. By default it waits
+/// four times as long, and keeps every free range that is smaller than a huge page.
 pub fn release_freed_memory_on_time() {
     set_default("MIMALLOC_ARENA_PURGE_MULT", mi_option_arena_purge_mult, 1);
     set_default("MIMALLOC_ALLOW_THP", mi_option_allow_thp, SPLIT_HUGE_PAGES);
@@ -25,7 +25,7 @@ pub fn release_freed_memory_on_time() {
 
 /// Makes a worker release large free ranges without a delay. The allocator looks for ranges whose
 /// delay is over only after thousands of allocations. By then the next task has filled new ones,
-/// which takes a quarter more memory.
+/// which takes a quarter more memory in `measure compare word-count`.
 pub fn release_large_ranges_at_once() {
     set_default(
         "MIMALLOC_ARENA_PURGE_IMMEDIATE_SIZE",

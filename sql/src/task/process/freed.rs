@@ -1,9 +1,9 @@
 //! Lets a query process use its freed memory again, until the worker asks for it.
 //!
-//! A worker's allocator gives freed pages back to the kernel after 10 ms. A query frees and fills
-//! large buffers all the time, and the kernel must clear each page that it hands out again. So a
-//! query process keeps such pages, and gives them back when a byte arrives on a socket. That socket
-//! is its standard output, for which it has no other use.
+//! A worker's allocator soon gives freed pages back to the kernel. A query frees and fills large
+//! buffers all the time, and the kernel must clear each page that it hands out again. So a query
+//! process keeps such pages, and gives them back when a byte arrives on a socket. That socket is
+//! its standard output, for which it has no other use.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
@@ -24,7 +24,7 @@ pub(super) struct FreedMemory {
 
 impl FreedMemory {
     /// Prepares the command of a query process. Unless it `may_keep` freed memory, it gives that
-    /// back as soon as the worker does.
+    /// back after the worker's delay.
     pub(super) fn attach(command: &mut Command, may_keep: bool) -> io::Result<Self> {
         let (socket, other_end) = UnixStream::pair()?;
         socket.set_nonblocking(true)?;
