@@ -62,6 +62,10 @@ pub fn run(options: &Options) {
 /// differ.
 pub fn compare(pair: &Pair, name: &str, options: &Options) -> [Outcome; 2] {
     let row = row(name);
+    assert!(
+        !sides::needs_python(&row),
+        "`compare` runs no Python; run `workloads {name}` with each binary as --new"
+    );
     let mut clusters = pair.clusters();
     let inputs = Inputs::make(&clusters[0], &row, row.bytes(options));
     let mut first = None;
