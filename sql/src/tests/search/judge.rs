@@ -37,6 +37,9 @@ static REFUSALS: LazyLock<Regex> = LazyLock::new(|| {
         must list the columns that it compares";
     Regex::new(refusals).unwrap()
 });
+/// DuckDB's errors for the limits of time and memory in `witness.py`.
+static DUCKDB_LIMITS: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new("^(INTERRUPT|Out of Memory) Error").unwrap());
 static INTERNAL_NAMES: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\b__[a-z]|vivat:|formula_|fence\(|Span\(|Some\(|[Ii]nternal error").unwrap()
 });
@@ -122,6 +125,7 @@ impl Judges {
         let mut verdict = Verdict::default();
         verdict.events.push(match &decided {
             Some(Ok(_)) => "DuckDB answers",
+            Some(Err(message)) if DUCKDB_LIMITS.is_match(message) => "DuckDB exceeds a limit",
             Some(Err(_)) => "DuckDB fails",
             None => "DuckDB is not asked",
         });
