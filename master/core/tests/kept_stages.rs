@@ -13,10 +13,10 @@ use vivat_core::{Level, LivenessView, assignment, duties, snapshot, temporary, v
 use vivat_shared::attempt::Work;
 use vivat_shared::attempt::counters::REDUCE_OUTPUT_BYTES;
 use vivat_shared::compat;
-use vivat_shared::details::{DiscardedPlan, EarlyStageTasks};
+use vivat_shared::details::{DiscardedPlan, EarlyStageTasks, OverruledWorker};
 use vivat_shared::ids::{AttemptId, JobId, WorkerId};
 use vivat_shared::stage::{PlanWork, ReplanReason};
-use vivat_shared::view::JobView;
+use vivat_shared::view::{JobState, JobView};
 
 use crate::script::Runner;
 
@@ -99,15 +99,19 @@ impl Query {
 
     /// Grants the next task of an open round, and reports it with this line.
     fn report(&mut self, round: u32, verb: &str, rest: &str) {
+        self.report_from("worker-1", round, verb, rest);
+    }
+
+    fn report_from(&mut self, worker: &str, round: u32, verb: &str, rest: &str) {
         let open = self
             .active()
             .rounds()
             .find(|open| open.id.round == round)
             .unwrap();
         let (id, index) = (open.id, open.reduces.next_idle(0).unwrap());
-        self.run(&format!("assign worker-1 {id}.reduce-{index}"));
+        self.run(&format!("assign {worker} {id}.reduce-{index}"));
         let attempt = self.active().live()[0].0;
-        self.run(&format!("{verb} worker-1 {attempt} {rest}"));
+        self.run(&format!("{verb} {worker} {attempt} {rest}"));
     }
 
     fn outdate(&mut self) {
@@ -408,4 +412,34 @@ fn lost_part_of_an_early_stage_is_written_again() {
     query.run("expire worker-2");
     let early = query.view().details.get::<EarlyStageTasks>().unwrap();
     assert_eq!((query.open(), early.completed), (vec![0, 1], 0));
+}
+
+/// Returns a query in which the second worker has missed the input of one scan, and then a task of
+/// the other scan has succeeded.
+fn with_missed_input(missed_round: u32) -> Query {
+    let mut query = Query::at_level(Level::V0_7);
+    query.plan("2,2,1/0/1 keys=1,2,3");
+    query.report(0, "reduced", "blocks=10:1");
+    query.report_from("worker-2", missed_round, "failed", "not-found");
+    query.report(1 - missed_round, "reduced", "blocks=10:1");
+    query
+}
+
+#[test]
+fn success_overrules_a_worker_although_another_stage_ran_meanwhile() {
+    for round in [0, 1] {
+        let mut query = with_missed_input(round);
+        query.report(round, "reduced", "blocks=10:1");
+        let overruled = query.view().details.get::<OverruledWorker>().unwrap();
+        assert_eq!((overruled.worker, overruled.witness), (2, 1));
+    }
+}
+
+#[test]
+fn second_failure_is_final_although_another_stage_ran_meanwhile() {
+    for round in [0, 1] {
+        let mut query = with_missed_input(round);
+        query.report(round, "failed", "not-found");
+        assert_eq!(query.view().state, JobState::Failed);
+    }
 }

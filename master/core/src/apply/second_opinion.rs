@@ -164,7 +164,7 @@ pub(super) fn settle_opinions(state: &mut State, task: TaskId, witness: WorkerId
         active.opinions.planner = Some(witness);
     }
 
-    for opinion in active.opinions.settle(task) {
+    for opinion in active.take_opinions(task) {
         // An older worker is silent about absences, also where it agrees.
         let is_heard = opinion.claim != Claim::Absent
             || state

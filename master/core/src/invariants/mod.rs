@@ -1,5 +1,5 @@
 //! What must hold in every state, with one file for each property. ARCHITECTURE.md lists the
-//! properties S1 to S16.
+//! properties.
 //!
 //! The model test and the simulation check these. Cheap checks are also assertions in the code that
 //! writes the state: S2 at the end of a job, S4 before an outcome is recorded, S8 at the end of an
@@ -15,6 +15,7 @@ mod indexes;
 mod kept_stages;
 mod leaving;
 mod once;
+mod opinions;
 mod owner_slots;
 mod repeats;
 mod rounds;
@@ -64,6 +65,7 @@ pub fn check_step(before: &State, after: &State) -> Vec<Violation> {
         datasets::check_step,
         rounds::check_step,
         repeats::check_step,
+        opinions::check_step,
         owner_slots::check_step,
         schedules::check_step,
     ];

@@ -33,7 +33,7 @@ use vivat_shared::files::before_glob;
 use vivat_shared::ids::{TaskId, TaskKind, WorkerId};
 use vivat_shared::run_time::RunReport;
 
-use super::{Job, Occasion, State, Worker};
+use super::{Active, Job, Occasion, State, Worker};
 use crate::limits::{DOUBTED_TASKS_MAX, OPINIONS_MAX};
 
 /// The opinions about one job. They stay empty below level 5.
@@ -147,12 +147,17 @@ impl Opinions {
         self.open.entry(task).or_default().push(opinion);
         true
     }
+}
 
+impl Active {
     /// Removes and returns the opinions about a task that has succeeded. Drops those about the
     /// tasks of discarded rounds, which nobody will settle.
-    pub(crate) fn settle(&mut self, task: TaskId) -> Vec<Opinion> {
-        self.open.retain(|other, _| other.round == task.round);
-        self.open.remove(&task).unwrap_or_default()
+    pub(crate) fn take_opinions(&mut self, task: TaskId) -> Vec<Opinion> {
+        let mut open = std::mem::take(&mut self.opinions.open);
+        let settled = open.remove(&task).unwrap_or_default();
+        open.retain(|other, _| self.open_round(other.round).is_some());
+        self.opinions.open = open;
+        settled
     }
 }
 

@@ -9,6 +9,7 @@ use vivat_shared::attempt::Outcome;
 use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerEpoch};
 
 use super::world::{World, pick};
+use crate::script::build;
 
 impl World {
     /// Retries a job, or drops the tasks that it keeps. A job with finished tasks is cancelled
@@ -45,12 +46,14 @@ impl World {
         dice: [u16; 4],
     ) -> Option<()> {
         self.state().job(job)?.active()?.stage()?;
+        // The first task may fail, and then waits for a second opinion while another stage runs.
+        let mut misses_input = dice[3].is_multiple_of(3);
         loop {
             let active = self.state().job(job)?.active()?;
             let is_waiting = |round: &&Round| round.reduces.next_idle(0).is_some();
             let latest = active.rounds().filter(is_waiting).last();
             let round = latest
-                .filter(|_| dice[0] % 2 == 1)
+                .filter(|_| (dice[0] % 2 == 1) != misses_input)
                 .unwrap_or(active.round());
             let is_inner = active.is_inner_stage();
             let (kind, index) = match active.stage() {
@@ -74,7 +77,9 @@ impl World {
                 .into_iter()
                 .find(|(attempt, _)| attempt.task == task)?;
 
-            let outcome = if is_inner || kind == TaskKind::Plan {
+            let outcome = if std::mem::take(&mut misses_input) {
+                build::failed("not-found", None)
+            } else if is_inner || kind == TaskKind::Plan {
                 self.success(attempt, worker, 1 + dice[2] % 3)
             } else {
                 Outcome::Outdated {

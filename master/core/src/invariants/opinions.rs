@@ -1,0 +1,32 @@
+//! S29: a worker's opinion about a map or reduce stays until the task succeeds or is discarded.
+
+use vivat_shared::ids::TaskId;
+
+use super::{Violation, ensure};
+use crate::state::{Active, Claim, Job, State};
+
+pub(super) fn check_step(before: &State, after: &State) -> Vec<Violation> {
+    let jobs = before.jobs();
+    jobs.filter_map(|old| check_job(old, after.job(old.id)?))
+        .collect()
+}
+
+fn check_job(old: &Job, new: &Job) -> Option<Violation> {
+    let (was, is) = (old.active()?, new.active()?);
+    if old.retries != new.retries || is.round().replaces(was.round()) {
+        return None;
+    }
+    let mut tasks = was.opinions.tasks().filter(|&task| is_unfinished(is, task));
+    tasks.find_map(|task| {
+        // An outage for everybody ends the opinions about stores.
+        let holds = was.opinions.about(task).iter().all(|opinion| {
+            opinion.claim == Claim::Unreached || is.opinions.about(task).contains(opinion)
+        });
+        ensure(holds, "S29", || format!("an opinion about {task} is gone"))
+    })
+}
+
+fn is_unfinished(active: &Active, task: TaskId) -> bool {
+    let table = active.table(task);
+    !task.kind.is_control() && table.is_some_and(|table| !table.was_completed(task.index))
+}
