@@ -166,6 +166,26 @@ fn stages_that_do_not_need_each_other_run_side_by_side_through_a_new_leader() {
 }
 
 #[test]
+fn progress_of_a_failed_query_names_the_stage_that_failed() {
+    let cluster = start(1, 3);
+    // The second scan fails at once, while the first one and its aggregate are unfinished.
+    let query = "select (select max(price) from sales) p, (select sum(city::int) from shops) c";
+    let id = cluster.submit_line(&[
+        "sql",
+        query,
+        "--detach",
+        "--tables=shop",
+        "--split-size=256KiB",
+        "--output=out",
+    ]);
+    let waited = cluster.vivat(&["job", "wait", &id]);
+    assert!(!waited.status.success(), "{}", describe(&waited));
+    let shown = printed(&cluster, &["job", "show", &id]);
+    assert!(shown.contains("3 failed: scan shops"), "{shown}");
+    assert!(shown.contains("progress  stage 3 of 4"), "{shown}");
+}
+
+#[test]
 fn death_of_a_worker_repeats_no_finished_task() {
     let view = ranks_amid(&mut start(1, 3), Cluster::kill_worker);
     assert!(view.attempts("lost") > 0, "{}", view.0);

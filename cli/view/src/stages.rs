@@ -101,12 +101,10 @@ impl Stage {
 
     /// Returns its state, if its job is in it or has ended in it.
     fn open_state(&self, job: &JobView) -> StageState {
-        let failed = job.failure.as_ref().and_then(|failure| failure.attempt);
-        let failed_round = failed.map_or(job.round, |attempt| attempt.task.round.round);
         match job.state {
             JobState::Queued | JobState::Running => StageState::Running,
             JobState::Succeeded => StageState::Succeeded,
-            JobState::Failed if failed_round == self.round => StageState::Failed,
+            JobState::Failed if failed_round(job) == self.round => StageState::Failed,
             JobState::Failed | JobState::Cancelled => StageState::Cancelled,
         }
     }
@@ -348,6 +346,12 @@ pub(crate) struct RunningStage {
     pub(crate) stages: u64,
     pub(crate) rows_read: u64,
     pub(crate) is_survey: bool,
+}
+
+/// Returns the round of the attempt that has failed the job. Without one, that is the job's round.
+pub(crate) fn failed_round(job: &JobView) -> u32 {
+    let failed = job.failure.as_ref().and_then(|failure| failure.attempt);
+    failed.map_or(job.round, |attempt| attempt.task.round.round)
 }
 
 pub(crate) fn running(job: &JobView) -> Option<RunningStage> {
