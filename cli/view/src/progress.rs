@@ -69,16 +69,16 @@ impl Position {
             return Self { text, done: tasks };
         }
 
-        let first = format!("stage {} of {}, {rows} read", stage.number, stage.stages);
+        let current = format!("stage {} of {}, {rows} read", stage.number, stage.stages);
         let beside = job.details.all::<EarlyStageTasks>().count() as u64;
-        let failed_later = stages::failed_round(job).saturating_sub(job.round);
-        let text = if failed_later > 0 {
-            let failed = stage.number + u64::from(failed_later);
+        let stages_after_current = stages::failed_round(job).saturating_sub(job.round);
+        let text = if stages_after_current > 0 {
+            let failed = stage.number + u64::from(stages_after_current);
             format!("stage {failed} of {}", stage.stages)
         } else if beside > 0 {
-            format!("{first}, beside {}", counted(beside, "other stage"))
+            format!("{current}, beside {}", counted(beside, "other stage"))
         } else {
-            first
+            current
         };
         // A later stage counts only in its turn: a list of jobs does not tell which have finished.
         let done = stage.number.saturating_sub(1) * WHOLE + tasks;

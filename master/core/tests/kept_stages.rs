@@ -443,3 +443,22 @@ fn second_failure_is_final_although_another_stage_ran_meanwhile() {
         assert_eq!(query.view().state, JobState::Failed);
     }
 }
+
+#[test]
+fn unreachable_input_is_judged_by_the_stage_of_its_task() {
+    let fail_often = |stages: &str, finished: &[u32], failing: u32| {
+        let mut query = Query::at_level(Level::V0_7);
+        query.plan(stages);
+        for &round in finished {
+            query.report(round, "reduced", "blocks=10:1");
+        }
+        for _ in 0..4 {
+            query.report(failing, "failed", "out-of-reach");
+        }
+        query.view().state
+    };
+    // The holders of a stage's output may be declared lost soon, but a scan's files stay away.
+    let reader = fail_often("1,1,1/1,1/0/2 keys=1,2,3,4", &[1], 2);
+    let scan = fail_often("1,1/0,1,1/1/2 keys=1,2,3,4", &[0], 2);
+    assert_eq!((reader, scan), (JobState::Running, JobState::Failed));
+}

@@ -20,7 +20,7 @@ use crate::command::Event;
 use crate::level::Level;
 use crate::scheduler::{InputAvailability, input_availability, missing_holders};
 use crate::state::timeline::SpanEnd;
-use crate::state::{Active, AttemptLoss, Job, JobEnd, State};
+use crate::state::{AttemptLoss, Job, JobEnd, State};
 
 /// How a failure counts against its task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,7 +155,9 @@ fn may_be_read(state: &State, task: TaskId, cause: &FailureCause) -> bool {
     let Some(job) = state.job(task.round.job) else {
         return false;
     };
-    if let Some((_, stage)) = job.active().and_then(Active::stage) {
+    if let Some(active) = job.active()
+        && let Some((_, stage)) = active.stages.in_round(task.round)
+    {
         return !stage.inputs.is_empty();
     }
     if task.kind == TaskKind::Plan {

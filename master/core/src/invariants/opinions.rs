@@ -1,4 +1,5 @@
-//! S29: a worker's opinion about a map or reduce stays until the task succeeds or is discarded.
+//! S29: a worker's opinion about a map or reduce stays until the task succeeds or is discarded, or
+//! until its store is away for everybody.
 
 use vivat_shared::ids::TaskId;
 
@@ -13,12 +14,11 @@ pub(super) fn check_step(before: &State, after: &State) -> Vec<Violation> {
 
 fn check_job(old: &Job, new: &Job) -> Option<Violation> {
     let (was, is) = (old.active()?, new.active()?);
-    if old.retries != new.retries || is.round().replaces(was.round()) {
+    if old.retries != new.retries || is.round().numbers_from > was.round().numbers_from {
         return None;
     }
     let mut tasks = was.opinions.tasks().filter(|&task| is_unfinished(is, task));
     tasks.find_map(|task| {
-        // An outage for everybody ends the opinions about stores.
         let holds = was.opinions.about(task).iter().all(|opinion| {
             opinion.claim == Claim::Unreached || is.opinions.about(task).contains(opinion)
         });
