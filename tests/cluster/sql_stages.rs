@@ -168,21 +168,29 @@ fn stages_that_do_not_need_each_other_run_side_by_side_through_a_new_leader() {
 #[test]
 fn progress_of_a_failed_query_names_the_stage_that_failed() {
     let cluster = start(1, 3);
-    // The second scan fails at once, while the first one and its aggregate are unfinished.
-    let query = "select (select max(price) from sales) p, (select sum(city::int) from shops) c";
+    // Over a large CSV file, the failure would first begin a survey of its types.
+    let copy = ["--output=typed", "--parts=2", "--parts-format=parquet"];
+    cluster.run(&[&["sql", "from 'shop/sales.csv'"], &copy[..]].concat());
+    // Two workers hold the tasks of the first scan, and the third one fails the second scan.
+    let orders = [0, 1, 2].map(|worker| cluster.worker_orders(worker));
+    for orders in &orders {
+        orders.give(&[format!("{POINT} wait")]);
+    }
+    let query = "select (select max(price) from 'typed') p, (select sum(city::int) from shops) c";
     let id = cluster.submit_line(&[
         "sql",
         query,
         "--detach",
         "--tables=shop",
-        "--split-size=256KiB",
+        "--split-size=16KiB",
         "--output=out",
     ]);
     let waited = cluster.vivat(&["job", "wait", &id]);
+    orders.iter().for_each(Orders::withdraw);
     assert!(!waited.status.success(), "{}", describe(&waited));
     let shown = printed(&cluster, &["job", "show", &id]);
     assert!(shown.contains("3 failed: scan shops"), "{shown}");
-    assert!(shown.contains("progress  stage 3 of 4"), "{shown}");
+    assert!(shown.contains("progress  stage 3 of 4\n"), "{shown}");
 }
 
 #[test]
