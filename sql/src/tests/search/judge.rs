@@ -123,12 +123,7 @@ impl Judges {
             decided = second;
         }
         let mut verdict = Verdict::default();
-        verdict.events.push(match &decided {
-            Some(Ok(_)) => "DuckDB answers",
-            Some(Err(message)) if DUCKDB_LIMITS.is_match(message) => "DuckDB exceeds a limit",
-            Some(Err(_)) => "DuckDB fails",
-            None => "DuckDB is not asked",
-        });
+        verdict.events.push(duckdb_event(decided.as_ref()));
 
         let mut first_run = None;
         if !self.always_stores
@@ -219,6 +214,15 @@ impl Judges {
             return None;
         }
         Some(runner.in_duckdb(self.duckdb.as_mut()?, optimizer))
+    }
+}
+
+fn duckdb_event(answer: Option<&Answer>) -> &'static str {
+    match answer {
+        Some(Ok(_)) => "DuckDB answers",
+        Some(Err(message)) if DUCKDB_LIMITS.is_match(message) => "DuckDB exceeds a limit",
+        Some(Err(_)) => "DuckDB fails",
+        None => "DuckDB is not asked",
     }
 }
 
