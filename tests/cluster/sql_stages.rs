@@ -183,6 +183,8 @@ fn progress_of_a_failed_query_names_the_stage_that_failed() {
         "--detach",
         "--tables=shop",
         "--split-size=16KiB",
+        // With a limit, no worker takes a task that would wait behind a held one.
+        "--max-running=3",
         "--output=out",
     ]);
     let waited = cluster.vivat(&["job", "wait", &id]);
