@@ -96,8 +96,8 @@ fn is_run_that_waits(state: &State, job: &Job) -> bool {
 }
 
 /// Ends the wait, if this accepted attempt was granted as a try or after one. An older attempt may
-/// have been done with the store before the outage. A try that did not need the store ends the wait
-/// too, but then the job has one task less, and the next failure begins a new wait.
+/// have been done with the store before the outage. A try that did not need the store also ends the
+/// wait, so `--outage-wait` starts again. Each such try completes a task, so they are finite.
 pub(super) fn end_store_wait(state: &mut State, attempt: AttemptId) {
     let has_tried = |job: &Job| {
         let active = job.active()?;

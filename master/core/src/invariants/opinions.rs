@@ -1,5 +1,5 @@
-//! S29: a worker's opinion about a map or reduce stays until the task succeeds or is discarded, or
-//! until its store is away for everybody.
+//! S29: a worker's opinion about a map or reduce stays until the task succeeds or is discarded. An
+//! opinion that a store does not answer may end earlier.
 
 use vivat_shared::ids::TaskId;
 
@@ -14,6 +14,7 @@ pub(super) fn check_step(before: &State, after: &State) -> Vec<Violation> {
 
 fn check_job(old: &Job, new: &Job) -> Option<Violation> {
     let (was, is) = (old.active()?, new.active()?);
+    // Unlike `Round::replaces`, this also notices a new round that has its plan already.
     if old.retries != new.retries || is.round().numbers_from > was.round().numbers_from {
         return None;
     }
