@@ -6,17 +6,14 @@ import threading
 
 import duckdb
 
-# A random query can keep DuckDB busy for many minutes, with gigabytes of memory.
+# A random query can keep DuckDB busy for many minutes.
 DEADLINE_SECONDS = 60
-MEMORY_LIMIT = "2GB"
 
 # The last two settings are differences that the manual lists.
 database = duckdb.connect(
     config={
         "autoinstall_known_extensions": False,
         "threads": 1,
-        "memory_limit": MEMORY_LIMIT,
-        "temp_directory": "",
         "default_null_order": "nulls_last_on_asc_first_on_desc",
         "integer_division": True,
     }

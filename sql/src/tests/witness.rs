@@ -31,6 +31,13 @@ impl DuckDb {
         Some(Self { process, answers })
     }
 
+    /// Makes a query fail if it needs over 2 GB. A random one could fill the machine's memory.
+    pub(super) fn with_bounded_memory(mut self) -> Self {
+        let limits = "set memory_limit = '2GB'; set temp_directory = ''";
+        self.run(limits).unwrap();
+        self
+    }
+
     pub(super) fn run(&mut self, statement: &str) -> Answer {
         writeln!(
             self.process.stdin.as_mut().unwrap(),

@@ -37,7 +37,7 @@ static REFUSALS: LazyLock<Regex> = LazyLock::new(|| {
         must list the columns that it compares";
     Regex::new(refusals).unwrap()
 });
-/// DuckDB's errors for the limits of time and memory in `witness.py`.
+/// DuckDB's errors for its limits of time and memory.
 static DUCKDB_LIMITS: LazyLock<Regex> =
     LazyLock::new(|| Regex::new("^(INTERRUPT|Out of Memory) Error").unwrap());
 static INTERNAL_NAMES: LazyLock<Regex> = LazyLock::new(|| {

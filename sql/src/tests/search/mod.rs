@@ -47,7 +47,7 @@ fn no_plan_changes_the_answer_of_a_random_query() {
     let is_gate = seeds == (0..SEEDS);
     let mut judges = Judges {
         always_stores: all <= SEEDS || released.is_some(),
-        duckdb: DuckDb::start(&std::env::temp_dir()),
+        duckdb: DuckDb::start(&std::env::temp_dir()).map(DuckDb::with_bounded_memory),
         released: released.map(|path| std::path::absolute(path).unwrap()),
     };
     let mut counts = Counts::default();
