@@ -17,6 +17,7 @@ use vivat_mapreduce::{
 use vivat_shared::attempt::Counters;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::InputFormat;
+use vivat_shared::reading::Reading;
 
 /// Prints every record with its offset, in the order of the file. Reads records one by one, or all
 /// of a block in one pass.
@@ -127,7 +128,14 @@ fn run_as(
     text: &[u8],
     split_bytes: u64,
 ) -> Result<String, EngineError> {
-    run_with(in_blocks, name, text, split_bytes, BTreeMap::new())
+    // The csv crate takes a title for the header, so the engine must not skip one here.
+    let reading = Reading {
+        skips_no_lines: true,
+        ..Reading::default()
+    };
+    let mut parameters = BTreeMap::new();
+    reading.add_to(&mut parameters);
+    run_with(in_blocks, name, text, split_bytes, parameters)
 }
 
 /// Returns the records of a table of any format. The parameters say which.
@@ -265,6 +273,7 @@ fn records_are_those_of_the_csv_crate_however_the_file_is_cut() {
         b"a\n\"\"\n\n\"\"",
         b"a,b\n1\n",
         b"a,b\n1,2,3\n",
+        b"title\n\na,b\nc,d",
         b"a,b\n1,\"2\n3,4\n",
         b"\"a,b\n1,2\n",
         b"",
