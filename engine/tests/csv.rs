@@ -110,32 +110,27 @@ impl Reducer<(u32, u64), Vec<u8>> for Print {
     }
 }
 
-/// Returns the output for both ways to read a file, which must be the same.
 fn run(name: &str, text: &[u8], split_bytes: u64) -> Result<String, EngineError> {
-    let singly = run_as(false, name, text, split_bytes);
-    let in_blocks = run_as(true, name, text, split_bytes);
+    run_as(&Reading::default(), name, text, split_bytes)
+}
+
+/// Returns the output for both ways to read a file, which must be the same.
+fn run_as(
+    reading: &Reading,
+    name: &str,
+    text: &[u8],
+    split_bytes: u64,
+) -> Result<String, EngineError> {
+    let mut parameters = BTreeMap::new();
+    reading.add_to(&mut parameters);
+    let singly = run_with(false, name, text, split_bytes, parameters.clone());
+    let in_blocks = run_with(true, name, text, split_bytes, parameters);
     let words = |result: &Result<String, EngineError>| match result {
         Ok(records) => records.clone(),
         Err(error) => error.cause().to_string(),
     };
     assert_eq!(words(&singly), words(&in_blocks), "{}", text.escape_ascii());
     in_blocks
-}
-
-fn run_as(
-    in_blocks: bool,
-    name: &str,
-    text: &[u8],
-    split_bytes: u64,
-) -> Result<String, EngineError> {
-    // The csv crate takes a title for the header, so the engine must not skip one here.
-    let reading = Reading {
-        skips_no_lines: true,
-        ..Reading::default()
-    };
-    let mut parameters = BTreeMap::new();
-    reading.add_to(&mut parameters);
-    run_with(in_blocks, name, text, split_bytes, parameters)
 }
 
 /// Returns the records of a table of any format. The parameters say which.
@@ -227,12 +222,25 @@ fn expected(text: &[u8]) -> Option<String> {
     Some(lines)
 }
 
+fn check(text: &[u8]) {
+    check_as(&Reading::default(), text);
+}
+
+/// The csv crate takes a title for the header, so the engine must not skip one here.
+fn check_keeping_title(text: &[u8]) {
+    let reading = Reading {
+        skips_no_lines: true,
+        ..Reading::default()
+    };
+    check_as(&reading, text);
+}
+
 /// Compares the results for several split sizes. If the csv crate refuses a file, the engine must,
 /// too.
-fn check(text: &[u8]) {
+fn check_as(reading: &Reading, text: &[u8]) {
     let expected = expected(text);
     for split_bytes in [1, 2, 3, 5, 17, 1 << 20] {
-        let found = run("x.csv", text, split_bytes);
+        let found = run_as(reading, "x.csv", text, split_bytes);
         let shown = text.escape_ascii();
         match (&found, &expected) {
             (Ok(found), Some(expected)) => assert_eq!(found, expected, "{split_bytes} {shown}"),
@@ -273,7 +281,6 @@ fn records_are_those_of_the_csv_crate_however_the_file_is_cut() {
         b"a\n\"\"\n\n\"\"",
         b"a,b\n1\n",
         b"a,b\n1,2,3\n",
-        b"title\n\na,b\nc,d",
         b"a,b\n1,\"2\n3,4\n",
         b"\"a,b\n1,2\n",
         b"",
@@ -281,6 +288,7 @@ fn records_are_those_of_the_csv_crate_however_the_file_is_cut() {
     ] {
         check(text);
     }
+    check_keeping_title(b"title\n\na,b\nc,d");
 }
 
 #[test]
@@ -430,7 +438,7 @@ proptest! {
 
     #[test]
     fn any_bytes_like_csv_are_read_as_the_csv_crate_reads_them(text in csv_like()) {
-        check(&text);
+        check_keeping_title(&text);
     }
 
     #[test]
