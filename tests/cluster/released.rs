@@ -127,7 +127,13 @@ fn group_by_over_parquet_that_an_older_release_has_begun_is_finished() {
 
 #[test]
 fn query_that_an_older_release_left_between_two_stages_is_finished() {
-    let names = vec!["query-0.3.0", "query-0.4.0", "query-0.5.0", "query-0.6.0"];
+    let names = vec![
+        "query-0.3.0",
+        "query-0.4.0",
+        "query-0.5.0",
+        "query-0.6.0",
+        "query-0.7.0",
+    ];
     for name in oldest_and_newest(names) {
         let cluster = resume(fixture(name));
         cluster.await_success("job-1");
@@ -193,7 +199,7 @@ fn load_another_file(name: &str, text: &str, query: &str) -> String {
 
 #[test]
 fn load_goes_on_from_the_ledgers_of_an_older_release() {
-    for name in ["delta-0.4.0", "delta-0.5.0", "delta-0.6.0"] {
+    for name in ["delta-0.4.0", "delta-0.5.0", "delta-0.6.0", "delta-0.7.0"] {
         let rows = load_another_file(name, "id,shop\n3,south\n", "from raw");
         assert_eq!(rows, "id,shop\n1,north\n2,north\n3,south\n", "{name}");
     }
@@ -203,7 +209,7 @@ fn load_goes_on_from_the_ledgers_of_an_older_release() {
 #[test]
 fn load_uses_the_types_that_an_older_release_has_remembered() {
     let query = "select ms / 1000 as seconds, cast(price as double) as price from raw";
-    for name in ["types-0.5.0", "types-0.6.0"] {
+    for name in ["types-0.5.0", "types-0.6.0", "types-0.7.0"] {
         let rows = load_another_file(name, "ms;price\n900;1.200\n", query);
         let expected = "seconds,price\n0.90000,1200.0\n1.50050,1234.5\n";
         assert_eq!(rows, expected, "{name}");
@@ -217,6 +223,7 @@ fn results_and_pending_files_of_an_older_release_are_reused() {
     assert_reused("each-0.4.0");
     assert_reused("each-0.5.0");
     assert_reused("each-0.6.0");
+    assert_reused("each-0.7.0");
 }
 
 fn assert_reused(name: &str) {

@@ -34,6 +34,7 @@ fn level_of(binary: &Path) -> u64 {
         Some("0.4.0") => 3,
         Some("0.5.0") => 4,
         Some("0.6.0") => 5,
+        Some("0.7.0") => 6,
         _ => panic!("the level of {version} is not known"),
     }
 }

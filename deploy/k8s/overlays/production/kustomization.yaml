@@ -29,13 +29,13 @@ secretGenerator:
 images:
   - name: vivat-master
     newName: registry.example.org/vivat-master
-    newTag: 0.7.0
+    newTag: 0.8.0
   - name: vivat-worker
     newName: registry.example.org/vivat-worker
-    newTag: 0.7.0
+    newTag: 0.8.0
   - name: vivat-cli
     newName: registry.example.org/vivat-cli
-    newTag: 0.7.0
+    newTag: 0.8.0
   # Names backups and deletes old ones.
   - name: busybox
     newTag: "1.37"
