@@ -1,7 +1,7 @@
 """Prints the hashes by which `key` and `reuse` know each kind of flow, as JSON.
 
 They cover the names of the modules that a plan refers to, so such a module must never move. This
-script runs with the module of any release since 0.6.0, which has written `pinned_flows.json`.
+script has written `pinned_flows.json` with the module of the last release.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from typing import Any
 
-from vivat.flow_job import job_of
-from vivat.repeating import call_fingerprint, flow_fingerprint, query_fingerprint
-from vivat.staging import Branch
-
 import vivat
-from vivat import requirements, sinks
+from vivat import sinks
+from vivat._flows.flow_job import job_of
+from vivat._flows.repeating import call_fingerprint, flow_fingerprint, query_fingerprint
+from vivat._flows.staging import Branch
+from vivat._requirements import requirements
 from vivat.folders import Filling, Folders
 
 GENERATOR, LOCK = random.Random(1), threading.Lock()
@@ -40,8 +40,8 @@ REQUIREMENTS = {
         'version = 1\n[[package]]\nname = "app"\nsource = { virtual = "." }\n'
         'dependencies = [{ name = "a", marker = "os_name == \'posix\'" }]\n'
         '[package.dev-dependencies]\ndev = [{ name = "b" }]\n'
-        '[[package]]\nname = "a"\nversion = "1"\nsource = { registry = "https://example.org" }\n'
-        '[[package]]\nname = "b"\nversion = "2"\nsource = { registry = "https://example.org" }\n'
+        '[[package]]\nname = "a"\nversion = "1"\nsource.registry = "https://pypi.org/simple"\n'
+        '[[package]]\nname = "b"\nversion = "2"\nsource.registry = "https://pypi.org/simple"\n'
     ),
 }
 

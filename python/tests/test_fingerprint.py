@@ -89,7 +89,7 @@ def test_fingerprint_covers_the_modules_of_the_user(
 
 
 @pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the hashes are those of Python 3.11")
-def test_hashes_of_all_kinds_of_flows_are_those_of_release_0_6_0() -> None:
+def test_hashes_of_all_kinds_of_flows_are_those_of_the_last_release() -> None:
     script = Path(__file__).with_name("pinned_flows.py")
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
     printed = subprocess.check_output([sys.executable, str(script)], env=environment)
