@@ -1,12 +1,12 @@
-//! What was released stays: commands, flags, variables, defaults, parameters, keys of
-//! files, errors and messages are compared with the lists of every released version.
+//! Compares commands, flags, variables, defaults, parameters, keys of files, errors and messages
+//! with the last release's, in `tests/surface`. Also reads the config files of every release.
 //!
 //! `tests/cluster` does the same for what only a running cluster tells.
 
 use std::fs;
 use std::path::Path;
 
-use clap::{Arg, Command, CommandFactory, FromArgMatches};
+use clap::{Arg, Command, CommandFactory};
 use prost::Message;
 use prost_types::field_descriptor_proto::Label;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorSet};
@@ -15,18 +15,14 @@ use serde_json::{Value, json};
 use vivat_programs::{ParameterKind, ProgramEntry};
 use vivat_shared::cause::FailureCause;
 
-use crate::args::{Cli, FlagSources};
+use crate::args::Cli;
 use crate::config::{self, environment};
-use crate::draft::secrets::SecretSource;
-use crate::draft::{Draft, job_file};
+use crate::draft::job_file;
 use crate::formats;
-use lists::{Lines, check, compare, released};
+use lists::{Lines, check, compare};
 
 #[path = "../tests/surface/lists.rs"]
 mod lists;
-
-const AS_ALIAS: &str = "keep it: what is renamed as an alias, a default as it was";
-const AS_IT_WAS: &str = "keep it as it was: programs of users rely on it";
 
 /// Visits every command under each of its names, with the words that lead to it.
 fn each_command(command: &Command, path: &[&str], visit: &mut dyn FnMut(&[&str], &Command)) {
@@ -93,7 +89,7 @@ fn released_commands_flags_variables_and_defaults_are_there() {
     each_command(&Cli::command(), &["vivat"], &mut |path, command| {
         now.extend(lines_of_command(path, command));
     });
-    check("command-line", &now, AS_ALIAS);
+    check("command-line", &now);
 }
 
 #[test]
@@ -113,7 +109,7 @@ fn released_keys_of_config_files_are_read() {
         assert_eq!(formats::config(&text), Ok(()), "{key}");
         now.insert(format!("context.NAME.{key}"));
     }
-    check("config-file", &now, AS_ALIAS);
+    check("config-file", &now);
 }
 
 #[test]
@@ -128,11 +124,7 @@ fn released_keys_of_job_files_are_read() {
     let of_job = read("zzz = 1\n[[step]]\nprogram = \"grep\"\n");
     let of_step = read("[[step]]\nprogram = \"grep\"\nzzz = 1\n");
     let of_step = of_step.iter().map(|key| format!("[[step]] {key}"));
-    check(
-        "job-file",
-        &of_job.into_iter().chain(of_step).collect(),
-        AS_ALIAS,
-    );
+    check("job-file", &of_job.into_iter().chain(of_step).collect());
 }
 
 fn lines_of_program(entry: &ProgramEntry) -> Vec<String> {
@@ -163,10 +155,9 @@ fn released_programs_take_their_parameters() {
     let lines = |entries: Vec<&'static ProgramEntry>| -> Lines {
         entries.into_iter().flat_map(lines_of_program).collect()
     };
-    let remedy = "keep the program, the parameter and its default beside what took their place";
-    check("programs", &lines(others), remedy);
+    check("programs", &lines(others));
     if cfg!(feature = "wasm") {
-        check("programs-wasm", &lines(modules), remedy);
+        check("programs-wasm", &lines(modules));
     }
 }
 
@@ -211,7 +202,7 @@ fn released_errors_have_their_words_and_exit_codes() {
         let (_, code) = code.unwrap_or_else(|| panic!("exit::{name} has no number"));
         now.insert(format!("error {word} exits with {code}"));
     }
-    check("errors", &now, AS_IT_WAS);
+    check("errors", &now);
 }
 
 #[test]
@@ -241,7 +232,7 @@ fn released_variables_and_counters_have_their_names() {
         now.extend(found);
         assert!(now.len() > before, "no names in {folder}");
     }
-    check("names", &now, AS_IT_WAS);
+    check("names", &now);
 }
 
 /// Checks the fields of each cause of a failure in JSON. The errors of serde name them: the one for
@@ -275,7 +266,7 @@ fn released_causes_of_failures_have_their_fields() {
             }
         }
     }
-    check("causes", &now, AS_IT_WAS);
+    check("causes", &now);
 }
 
 fn line_of_field(message: &str, field: &FieldDescriptorProto) -> String {
@@ -348,61 +339,53 @@ fn released_calls_and_messages_have_their_names_and_numbers() {
             }
         }
     }
-    check("messages", &now, AS_IT_WAS);
+    check("messages", &now);
 }
 
-/// Returns the files of a kind from all released versions.
-fn released_files(folder: &str) -> Vec<(String, String)> {
-    let folders = released().into_iter().map(|version| version.join(folder));
-    let entries = folders.filter_map(|folder| fs::read_dir(folder).ok());
-    let entries = entries.flatten().flatten();
-    let files = entries.map(|entry| {
-        let path = entry.path().to_string_lossy().into_owned();
+#[test]
+fn config_files_of_every_release_are_accepted() {
+    let root = glob::Pattern::escape(env!("CARGO_MANIFEST_DIR"));
+    let paths: Vec<_> = glob::glob(&format!("{root}/tests/released/config-*/*.toml"))
+        .unwrap()
+        .map(Result::unwrap)
+        .collect();
+    assert!(!paths.is_empty(), "tests/released has no config files");
+    for path in paths {
         let text = fs::read_to_string(&path).unwrap();
-        (path, text)
-    });
-    let files: Vec<_> = files.collect();
-    assert!(!files.is_empty(), "no released version has {folder}");
-    files
-}
-
-#[test]
-fn released_config_files_are_accepted() {
-    for (path, text) in released_files("config") {
-        assert_eq!(formats::config(&text), Ok(()), "{path}");
+        assert_eq!(formats::config(&text), Ok(()), "{}", path.display());
     }
 }
 
-#[test]
-fn released_job_files_are_accepted_with_all_their_parameters() {
-    for (path, text) in released_files("jobs") {
-        if text.contains("program = \"wasm\"") && !cfg!(feature = "wasm") {
-            continue;
-        }
-        let words = ["vivat", "run", &path];
-        let matches = Cli::command().try_get_matches_from(words).unwrap();
-        let cli = Cli::from_arg_matches(&matches).unwrap();
-        let crate::args::Command::Run(args) = cli.command else {
-            panic!("not the command that was typed");
-        };
-        let given = FlagSources::new(matches.subcommand_matches("run").unwrap(), &[]);
-        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let draft = Draft::new(args.what, &args.job, &given, root, SecretSource::Workers);
-        assert!(draft.is_ok(), "{path}: {draft:?}");
-    }
+/// Compares with a release that has two flags. Commas separate the lines.
+fn compare_with_sample(now: &str, breaks: &str) -> Result<(), String> {
+    let lines = |text: &str| -> Lines { text.split_terminator(',').map(str::to_owned).collect() };
+    let released = lines("--seed,--seed defaults to 1,--seeds");
+    compare(&lines(now), &released, &lines(breaks))
 }
 
 #[test]
-fn what_is_gone_and_what_is_new_are_both_told() {
-    let lines = |text: &str| -> Lines { text.split(' ').map(str::to_owned).collect() };
-    let problems = |now, unreleased| compare(&lines(now), &lines("a b"), &lines(unreleased), "do");
-    assert_eq!(problems("a b c", "c"), Vec::<String>::new());
-    for (now, unreleased, told) in [
-        ("a c", "c", "gone: b"),
-        ("a b c d", "c", "in no list: d"),
-        ("a b", "c", "does not exist: c"),
+fn new_names_and_announced_breaks_pass() {
+    for (now, breaks) in [
+        ("--seed,--seed defaults to 1,--seeds,--new", ""),
+        (
+            "--seed,--seed defaults to 2,--seeds",
+            "--seed defaults to 1",
+        ),
+        ("--seeds", "--seed"),
     ] {
-        let found = problems(now, unreleased);
-        assert!(found.len() == 1 && found[0].contains(told), "{found:?}");
+        assert_eq!(compare_with_sample(now, breaks), Ok(()), "{now}");
+    }
+}
+
+#[test]
+fn unannounced_and_stale_breaks_fail() {
+    for (now, breaks, advice, line) in [
+        ("--seed,--seeds", "", "announce", "--seed defaults to 1"),
+        ("", "--seed", "announce", "--seeds"),
+        ("--seed,--seeds", "--seed", "remove", "--seed"),
+    ] {
+        let message = compare_with_sample(now, breaks).unwrap_err();
+        let (head, lines) = message.split_once('\n').unwrap();
+        assert!(head.contains(advice) && lines == line, "{message}");
     }
 }

@@ -1,5 +1,5 @@
 //! Scripts and monitors rely on the fields of the commands' JSON and on the names of metrics.
-//! These tests compare them with the lists of every released version.
+//! These tests compare them with those of the last release.
 //!
 //! `cli/surface_tests.rs` does the same for everything that needs no cluster.
 
@@ -254,7 +254,6 @@ fn released_fields_of_json_and_metrics_have_their_names() {
     ask_about_the_cluster(&mut reader);
     ask_as_a_guest(&mut reader);
     start_dev(&mut reader);
-    let remedy = "keep the old name beside the new one: scripts and monitors read it";
-    check("json", &reader.fields, remedy);
-    check("metrics", &metrics(&reader.cluster, shape.masters), remedy);
+    check("json", &reader.fields);
+    check("metrics", &metrics(&reader.cluster, shape.masters));
 }

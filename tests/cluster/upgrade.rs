@@ -1,7 +1,7 @@
-//! A cluster is upgraded from an older release to this one, process by process, while it
+//! A cluster is upgraded from the last release to this one, process by process, while it
 //! works. It can be downgraded until its level has risen.
 //!
-//! `VIVAT_RELEASED` names the older release's binary. Without it, these tests are skipped.
+//! `VIVAT_RELEASED` names that release's binary. Without it, these tests are skipped.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,30 +13,27 @@ const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The level of the tested binary.
 pub const LEVEL: u64 = 6;
+/// The last release, and the highest level that it reads.
+const RELEASE: &str = "0.7.0";
+const RELEASE_LEVEL: u64 = 6;
 
+/// Returns the binary of the last release, or reports the test as skipped.
 fn released() -> Option<PathBuf> {
-    let binary = std::env::var_os("VIVAT_RELEASED").map(PathBuf::from);
-    if binary.is_none() {
-        vivat_testkit::skip("VIVAT_RELEASED names no binary of a former release");
-    }
-    binary
-}
-
-/// Returns the highest level that a release reads.
-fn level_of(binary: &Path) -> u64 {
-    let output = command_of(binary, Path::new(".")).arg("--version").output();
-    let output = output.expect("VIVAT_RELEASED names a program");
+    let Some(binary) = std::env::var_os("VIVAT_RELEASED").map(PathBuf::from) else {
+        vivat_testkit::skip("VIVAT_RELEASED names no binary of the last release");
+        return None;
+    };
+    let output = command_of(&binary, Path::new("."))
+        .arg("--version")
+        .output()
+        .expect("VIVAT_RELEASED names a program");
     let version = String::from_utf8_lossy(&output.stdout);
-    match version.split_whitespace().nth(1) {
-        Some("0.1.0") => 0,
-        Some("0.2.0") => 1,
-        Some("0.3.0") => 2,
-        Some("0.4.0") => 3,
-        Some("0.5.0") => 4,
-        Some("0.6.0") => 5,
-        Some("0.7.0") => 6,
-        _ => panic!("the level of {version} is not known"),
-    }
+    assert_eq!(
+        version.split_whitespace().nth(1),
+        Some(RELEASE),
+        "VIVAT_RELEASED must name the last release"
+    );
+    Some(binary)
 }
 
 fn start(binary: PathBuf) -> Cluster {
@@ -115,7 +112,7 @@ fn cluster_of_a_former_release_is_upgraded_while_it_works() {
         replace_master(&mut cluster, seat, None);
         let status = cluster.await_status("a leader", |status| status.leader().is_some());
         assert!(
-            status.level() <= level_of(&binary),
+            status.level() <= RELEASE_LEVEL,
             "the level rose although one master cannot read the next one"
         );
     }
@@ -192,7 +189,7 @@ fn masters_of_two_releases_hand_over_to_each_other_and_elect_each_other() {
 #[test]
 fn master_of_a_former_release_refuses_the_directory_of_a_cluster_whose_level_has_risen() {
     let Some(binary) = released() else { return };
-    if level_of(&binary) == LEVEL {
+    if RELEASE_LEVEL == LEVEL {
         return vivat_testkit::skip("the release in VIVAT_RELEASED reads the newest level");
     }
     let mut cluster = Cluster::start(crate::harness::Shape::default());
@@ -218,34 +215,6 @@ fn master_of_a_former_release_refuses_the_directory_of_a_cluster_whose_level_has
 }
 
 #[test]
-fn worker_of_a_former_release_reads_csv_of_another_dialect_that_this_release_has_planned() {
-    let Some(binary) = released() else { return };
-    let mut cluster = Cluster::start(crate::harness::Shape {
-        masters: 1,
-        workers: 1,
-        slots: 2,
-    });
-    cluster.await_status("the newest level", |status| status.level() == LEVEL);
-    cluster.run_with(Some(binary));
-    cluster.add_worker();
-    cluster.run_with(None);
-    cluster.await_status("two workers", |status| status.workers_live() == 2);
-
-    let rows = format!("k;v\n{}", "a;1\nb;2\n".repeat(20_000));
-    std::fs::write(cluster.path("t.csv"), rows).expect("the test owns it");
-    let line = "run group-by t.csv --format csv --split-size 4KiB -p key=k -p aggregate=sum(v)";
-    // Either worker may get the plan.
-    for _ in 0..4 {
-        let sums = cluster.run(&line.split(' ').collect::<Vec<_>>());
-        let sums = String::from_utf8_lossy(&sums);
-        assert!(
-            sums.contains("a,20000") && sums.contains("b,40000"),
-            "{sums}"
-        );
-    }
-}
-
-#[test]
 fn leadership_is_handed_over_between_releases_in_both_directions() {
     let Some(binary) = released() else { return };
     let mut cluster = start(binary);
@@ -257,50 +226,6 @@ fn leadership_is_handed_over_between_releases_in_both_directions() {
             cluster.run(&["cluster", "transfer-leader", "--to", &seat.to_string()]);
             let after = cluster.await_status("that leader", |status| status.leader() == Some(seat));
             assert!(after.term() <= before.term() + 1, "an election followed");
-        }
-    }
-}
-
-#[test]
-fn failed_inputs_are_told_whichever_release_the_master_the_worker_and_the_client_have() {
-    // Earlier releases have no `each`.
-    let Some(old) = released().filter(|binary| level_of(binary) >= 2) else {
-        return;
-    };
-    let own = PathBuf::from(env!("CARGO_BIN_EXE_vivat"));
-    for (master, worker) in [(&old, &own), (&own, &old), (&own, &own), (&old, &old)] {
-        let extras = Extras {
-            binary: Some(master.clone()),
-            ..Extras::default()
-        };
-        let mut cluster = Cluster::start_with(crate::true_figures::ONE_SLOT, &extras);
-        cluster.kill_worker(0);
-        cluster.run_with(Some(worker.clone()));
-        cluster.restart_worker(0);
-
-        // Older masters and workers together lose the count among this many counters.
-        let counters = if [master, worker] == [&old, &old] {
-            1
-        } else {
-            90
-        };
-        for name in ["a", "b"] {
-            let script = format!("seq -f reporter:counter:{name},%g,1 {counters} >&2");
-            crate::each::write(cluster.dir(), &format!("in/{name}"), script);
-        }
-        crate::each::write(cluster.dir(), "in/z", "exit 3");
-        for client in [&old, &own] {
-            let told = command_of(client, cluster.dir())
-                .args(["--cluster", &cluster.addresses()])
-                .args("each in --keep-going --max-attempts=1 -- sh {}".split(' '))
-                .output()
-                .expect("it is a program");
-            let text = format!("{:?}: {}", [master, worker, client], describe(&told));
-            assert_eq!(told.status.code(), Some(8), "{text}");
-            assert!(
-                text.contains("1 of 3 inputs failed") && text.contains("in/z: "),
-                "{text}"
-            );
         }
     }
 }

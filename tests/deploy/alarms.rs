@@ -9,11 +9,8 @@ use crate::read;
 const ALARMS: &str = "deploy/k8s/components/monitoring/alarms.yaml";
 const DASHBOARD: &str = "deploy/k8s/components/monitoring/dashboard.json";
 const AUTOSCALER: &str = "deploy/k8s/components/autoscaling/autoscaler.yaml";
-/// Metrics that `tests/cluster/surface.rs` finds on real masters. Some of these names are composed,
-/// so the source does not have them.
-const RENDERED: &str = "tests/surface/released/0.2.0/metrics.txt";
-/// The file in which masters register their metrics.
-const METRICS: &str = "master/src/metrics.rs";
+/// `tests/cluster/manual/metrics.rs` checks that this page lists exactly what is served.
+const METRICS: &str = "docs/metrics.md";
 
 fn found(pattern: &str, text: &str) -> Vec<String> {
     let pattern = Regex::new(pattern).expect("the pattern is valid");
@@ -23,14 +20,12 @@ fn found(pattern: &str, text: &str) -> Vec<String> {
 
 #[test]
 fn alarms_dashboard_and_autoscaler_rest_on_metrics_that_masters_tell() {
-    let (rendered, source) = (read(RENDERED), read(METRICS));
+    let served = found(r"`vivat_master_([a-z_]+)[`{]", &read(METRICS));
     for file in [ALARMS, DASHBOARD, AUTOSCALER] {
         let asked = found(r"vivat_master_([a-z_]+)", &read(file));
         assert!(!asked.is_empty(), "{file} uses no metrics");
         for name in asked {
-            let is_known = rendered.contains(&format!("vivat_master_{name}{{"))
-                || source.contains(&format!("\"{}\"", name.trim_end_matches("_total")));
-            assert!(is_known, "{file}: no metric {name}");
+            assert!(served.contains(&name), "{file}: no metric {name}");
         }
     }
 }
@@ -44,7 +39,7 @@ fn alarm_on_health_names_worker_and_cause_unless_the_worker_is_on_trial() {
         .expect("there is such an alarm");
     assert!(alarm.contains("by (cluster, namespace, worker, cause)"));
     assert!(alarm.contains("$labels.worker") && alarm.contains("$labels.cause"));
-    assert!(read("docs/metrics.md").contains("_workers_unhealthy{worker,status,cause}`"));
+    assert!(read(METRICS).contains("_workers_unhealthy{worker,status,cause}`"));
 
     let chosen = found(r#"_workers_unhealthy\{status=~"([^"]*)""#, alarm);
     for status in [

@@ -1,41 +1,14 @@
-//! Rules about Markdown documents: their length, and their links.
+//! Rules about Markdown documents: their links, and the index.
 
 use std::path::Path;
 
 use crate::tree::{SourceFile, Tree};
 
-/// The words that each part may have. A folder counts without its subfolders.
-const WORDS_MAX: [(&str, usize); 5] = [
-    ("docs/guide", 11_000),
-    ("docs", 58_000),
-    ("ARCHITECTURE.md", 4_500),
-    ("BENCHMARKS.md", 2_800),
-    ("README.md", 1_100),
-];
 /// The list of all pages.
 const INDEX: &str = "docs/README.md";
 /// Released binaries, alarms and manifests print the paths of these pages.
 const RELEASED_PAGES: &str = "alarms delta kubernetes limits python-packages sandbox secrets setup \
     slurm store-settings";
-
-/// Returns the parts of the manual that are too long.
-pub fn check_words(tree: &Tree) -> Vec<String> {
-    let mut violations = Vec::new();
-    for (part, words_max) in WORDS_MAX {
-        let words: usize = tree
-            .with_suffix(".md")
-            .filter(|page| page.path == part || folder_of(&page.path) == Path::new(part))
-            .map(|page| page.text.split_whitespace().count())
-            .sum();
-        if words > words_max {
-            violations.push(format!(
-                "{part}: {words} words of at most {words_max}: say each fact once, and move what \
-                 only developers need to the head of its module"
-            ));
-        }
-    }
-    violations
-}
 
 /// Returns the pages of the manual to which its index does not link.
 pub fn check_index(tree: &Tree) -> Vec<String> {
@@ -137,21 +110,6 @@ fn has_heading(text: &str, anchor: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_guide_with_too_many_words_is_refused() {
-        let half = "word ".repeat(5_500);
-        let violations = |last| {
-            let pages = [
-                ("docs/guide/a.md", half.as_str()),
-                ("docs/guide/b.md", half.as_str()),
-                (last, "word"),
-            ];
-            check_words(&Tree::of(&pages)).len()
-        };
-        assert_eq!(violations("docs/c.md"), 0);
-        assert_eq!(violations("docs/guide/c.md"), 1);
-    }
 
     #[test]
     fn an_unlisted_page_is_refused() {

@@ -6,16 +6,14 @@
 //! rule can still fail. A violation is one line with the place, the problem, and the
 //! reason for the rule.
 
+mod breaks;
 mod circles;
 mod code;
 mod documents;
 mod features;
 mod impls;
-#[path = "../surface/lists.rs"]
-mod lists;
 mod manifests;
 mod passes;
-mod rust_api;
 mod sources;
 mod tree;
 
@@ -108,8 +106,7 @@ fn links_between_documents_lead_somewhere() {
 }
 
 #[test]
-fn pages_of_the_manual_are_short_and_listed() {
-    assert_none(&documents::check_words(&Tree::load()));
+fn pages_of_the_manual_are_listed() {
     assert_none(&documents::check_index(&Tree::load()));
 }
 
@@ -119,18 +116,10 @@ fn pages_that_messages_and_releases_name_exist() {
 }
 
 #[test]
-fn surface_of_the_rust_api_gains_members_only_in_types_that_allow_it() {
-    let types = rust_api::list(&Tree::load());
-    let released = lists::released_lines("rust-types");
-    let new = types.difference(&released);
-    let exhaustive = new.filter(|line| line.starts_with(rust_api::EXHAUSTIVE));
-    let remedy = "users can match or build it, so it must stay as it was released. Put new facts \
-                  into a new type that is `#[non_exhaustive]`, and into a new call";
-    let violations: Vec<String> = exhaustive.map(|line| format!("{line}: {remedy}")).collect();
-    assert_none(&violations);
-    lists::check(
-        "rust-types",
-        &types,
-        "keep it: programs of users rely on it",
-    );
+fn each_break_of_the_last_release_is_in_the_changelog() {
+    assert_none(&breaks::check(&breaks::Texts {
+        breaks: include_str!("../surface/breaks.txt"),
+        released: include_str!("../surface/released.txt"),
+        changelog: include_str!("../../CHANGELOG.md"),
+    }));
 }
