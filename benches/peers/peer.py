@@ -61,10 +61,12 @@ def dask(main):
     # Even without a dashboard, the scheduler serves HTTP, by default on all interfaces.
     scheduler = {"dashboard": False, "dashboard_address": f"{LOOPBACK}:0"}
     workers = {"n_workers": THREADS, "threads_per_worker": 1}
-    with LocalCluster(host=LOOPBACK, scheduler_kwargs=scheduler, **workers) as cluster:
-        with Client(cluster) as client:
-            client.submit(int, 1).result()
-            run(main, client)
+    with (
+        LocalCluster(host=LOOPBACK, scheduler_kwargs=scheduler, **workers) as cluster,
+        Client(cluster) as client,
+    ):
+        client.submit(int, 1).result()
+        run(main, client)
 
 
 def mrjob(job_class):
@@ -100,5 +102,8 @@ def duck_games(inputs):
     return f"read_csv({inputs}, header=true, auto_detect=false, columns={columns})"
 
 
-DUCK_LINES = "read_csv({}, columns={{'line': 'VARCHAR'}}, delim='\x01', quote='', escape='', auto_detect=false, header=false)"
+DUCK_LINES = (
+    "read_csv({}, columns={{'line': 'VARCHAR'}}, delim='\x01', quote='', escape='', "
+    "auto_detect=false, header=false)"
+)
 DUCK_TSV = "(FORMAT csv, DELIMITER '\t', HEADER false, QUOTE '', ESCAPE '')"

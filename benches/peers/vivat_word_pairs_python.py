@@ -1,6 +1,7 @@
 import os
 
 import peer
+
 import vivat
 
 

@@ -99,7 +99,10 @@ def player_averages(games):
     header += ",true_shooting,points_mean,points_sd,points_median,best"
     yield header.split(",")
     for (name,), group in grouped(games, "PLAYER_NAME").items():
-        of = lambda column: [number(game, column) for game in group]
+
+        def of(column):
+            return [number(game, column) for game in group]
+
         minutes, points, shots = of("MIN"), of("PTS"), of("FGA")
 
         def rate(above, below):
@@ -128,10 +131,23 @@ def player_averages(games):
 
 
 def team_positions(games):
-    yield "TEAM_ABBREVIATION,POSITION,players,size,rank,points,made,steals,best".split(",")
+    yield [
+        "TEAM_ABBREVIATION",
+        "POSITION",
+        "players",
+        "size",
+        "rank",
+        "points",
+        "made",
+        "steals",
+        "best",
+    ]
     places = ["PG", "SG", "SF", "PF", "C"]
     for (team, position), group in grouped(games, "TEAM_ABBREVIATION", "POSITION").items():
-        of = lambda column: [number(game, column) for game in group]
+
+        def of(column):
+            return [number(game, column) for game in group]
+
         shots = of("FGA")
         made = weighted((divided(a, b), b) for a, b in zip(of("FGM"), shots))
         players = len({game["PLAYER_NAME"] for game in group})
@@ -195,7 +211,10 @@ def linear_regression(games):
 
 def linear_predict(games):
     model = rows("data/expected/linear-regression.csv")
-    of = lambda kind: [row for row in model if row["kind"] == kind]
+
+    def of(kind):
+        return [row for row in model if row["kind"] == kind]
+
     (start,) = of("intercept")
     place = {row["text"]: float(row["value"]) for row in of("category")}
     yield ["PLAYER_NAME", "GAME_DATE", "PTS", "prediction"]

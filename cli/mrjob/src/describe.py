@@ -12,6 +12,7 @@ This relies on parts of mrjob 0.7.4: on `MRJob.run_job` as the point where a job
 and on `MRJobBinRunner` for the commands of a step, the names of the files that go with
 it, and the effect of the `setup` option on a command.
 """
+
 import ast
 import json
 import logging
@@ -26,7 +27,7 @@ DESCRIBED = "job.json"
 
 def main():
     directory, python, packages, script = sys.argv[1:5]
-    sys.argv = [script] + sys.argv[5:]
+    sys.argv = [script, *sys.argv[5:]]
     if packages:
         sys.path.insert(1, packages)
         site.addsitedir(packages)
@@ -34,6 +35,7 @@ def main():
     # PYTHONSAFEPATH would hide the helper beside this file.
     sys.path.insert(0, directory)
     from vivat_script import import_mrjob
+
     sys.path.pop(0)
     sys.path[0] = os.path.dirname(os.path.abspath(script))
     report = os.path.join(directory, DESCRIBED)
@@ -44,9 +46,10 @@ def main():
         import_mrjob(is_configured=True)
         import mrjob
         from mrjob import job as mrjob_job
+
         runner_class = define_runner(directory, python or sys.executable)
     except ImportError as error:
-        return answer(report, failure("mrjob", "%s" % error))
+        return answer(report, failure("mrjob", f"{error}"))
 
     def describe(self):
         try:
@@ -67,7 +70,7 @@ def main():
         if end.code in (None, 0):
             # Help, or the description.
             return 0
-        return answer(report, failure("arguments", "%s" % end.code))
+        return answer(report, failure("arguments", f"{end.code}"))
     except BaseException:
         return answer(report, failure("script", without_us(sys.exc_info())))
     return answer(report, failure("no-job", ""))
@@ -84,6 +87,7 @@ def without_setuptools():
     chosen = os.environ.setdefault("SETUPTOOLS_USE_DISTUTILS", "stdlib")
     try:
         import _distutils_hack
+
         if chosen == "stdlib":
             _distutils_hack.remove_shim()
     except (ImportError, AttributeError):
@@ -107,10 +111,9 @@ def without_us(problem):
     """Returns a traceback that begins in the user's script."""
     kind, value, trace = problem
     frames = traceback.extract_tb(trace)
-    own = [n for n, frame in enumerate(frames)
-           if "runpy" not in frame[0] and frame[0] != __file__]
+    own = [n for n, frame in enumerate(frames) if "runpy" not in frame[0] and frame[0] != __file__]
     lines = ["Traceback (most recent call last):\n"] if own else []
-    lines += traceback.format_list(frames[own[0]:]) if own else []
+    lines += traceback.format_list(frames[own[0] :]) if own else []
     return "".join(lines + traceback.format_exception_only(kind, value))
 
 
@@ -120,6 +123,7 @@ def define_runner(directory, python):
 
     class VivatRunner(MRJobBinRunner):
         """Describes a job without running it."""
+
         # Its section in mrjob.conf.
         alias = "vivat"
         _STEP_TYPES = {"streaming"}
@@ -138,21 +142,22 @@ def define_runner(directory, python):
 
         def _script_args_for_step(self, step_num, mrc, input_manifest=False):
             # If a step reads whole files, `exec` passes their paths.
-            return super(VivatRunner, self)._script_args_for_step(step_num, mrc)
+            return super()._script_args_for_step(step_num, mrc)
 
         def _uses_input_manifest(self):
             return False
 
         def _setup_cmd_content(self, setup):
             # A task has a directory of its own, and may write nowhere else.
-            lines = super(VivatRunner, self)._setup_cmd_content(setup)
+            lines = super()._setup_cmd_content(setup)
             return [line.replace(">/tmp/wrapper.lock.", ">wrapper.lock.") for line in lines]
 
         def archives(self):
             manager = self._working_dir_mgr
             named = manager.name_to_path("archive").items()
-            return [(manager.name("archive_file", path), name, path)
-                    for name, path in sorted(named)]
+            return [
+                (manager.name("archive_file", path), name, path) for name, path in sorted(named)
+            ]
 
         def commands(self, number):
             """Returns the commands of a step: mapper, combiner and reducer."""
@@ -167,7 +172,7 @@ def define_runner(directory, python):
                 command = self.started(list(self._substep_args(number, part)))
                 raw = part == "mapper" and step.get("input_manifest")
                 if before or raw:
-                    own = self._task_python_bin() + [self.helper("vivat_task.py")] + before
+                    own = [*self._task_python_bin(), self.helper("vivat_task.py"), *before]
                     command = own + (["--raw"] if raw else []) + ["--"] + command
                 found[part] = command
             return found
@@ -182,20 +187,20 @@ def define_runner(directory, python):
             """Wraps a command in our helper if it runs the script. Returns others unchanged."""
             python = self._task_python_bin()
             script = self._working_dir_mgr.name("file", self._script_path)
-            if command[:len(python) + 1] != python + [script]:
+            if command[: len(python) + 1] != [*python, script]:
                 return command
-            self.helped = python + [self.helper("vivat_script.py")]
-            return self.helped + command[len(python):]
+            self.helped = [*python, self.helper("vivat_script.py")]
+            return self.helped + command[len(python) :]
 
         def mapper_and_combiner(self, step):
             """Returns one command for both, if both are the script itself and nothing else."""
             commands = [step.get(part) for part in ("mapper", "combiner")]
             if not all(commands):
                 return None
-            plain = self._task_python_bin() + [self.helper("vivat_script.py")]
-            if any(command[:len(plain)] != plain for command in commands):
+            plain = [*self._task_python_bin(), self.helper("vivat_script.py")]
+            if any(command[: len(plain)] != plain for command in commands):
                 return None
-            return plain + ["--combine"] + commands[0][len(plain):]
+            return [*plain, "--combine", *commands[0][len(plain) :]]
 
         def described(self):
             self._create_dir_archives()
@@ -205,7 +210,7 @@ def define_runner(directory, python):
                 step = self.commands(number)
                 step["map_combine"] = self.mapper_and_combiner(step)
                 mapper = step.get("mapper") or []
-                step["frames"] = bool(self.helped) and mapper[:len(self.helped)] == self.helped
+                step["frames"] = bool(self.helped) and mapper[: len(self.helped)] == self.helped
                 step["raw"] = bool(self._get_step(number).get("input_manifest"))
                 # Set each property under its old and its new name, as Hadoop does.
                 jobconf = translate_jobconf_dict(self._jobconf_for_step(number))
@@ -217,8 +222,7 @@ def define_runner(directory, python):
                 "steps": steps,
                 "python": self._task_python_bin(),
                 "files": {name: absolute(path) for name, path in files.items()},
-                "environment": {
-                    key: str(value) for key, value in self._cmdenv().items()},
+                "environment": {key: str(value) for key, value in self._cmdenv().items()},
             }
 
     return VivatRunner
@@ -226,13 +230,13 @@ def define_runner(directory, python):
 
 def absolute(path):
     if path.startswith("file:///"):
-        return path[len("file://"):]
+        return path[len("file://") :]
     return path if "://" in path else os.path.abspath(os.path.expanduser(path))
 
 
 def beside(script):
     """Returns the modules and packages in the script's folder that it imports, even indirectly.
-    
+
     mrjob's default runner finds them there, because it runs the script in that folder.
     """
     folder = os.path.dirname(os.path.abspath(script))
@@ -245,8 +249,12 @@ def beside(script):
                 scripts.append(path + ".py")
             elif os.path.isfile(os.path.join(path, "__init__.py")) and path not in packages:
                 packages.add(path)
-                scripts += [os.path.join(below, file) for below, _, files in os.walk(path)
-                            for file in files if file.endswith(".py")]
+                scripts += [
+                    os.path.join(below, file)
+                    for below, _, files in os.walk(path)
+                    for file in files
+                    if file.endswith(".py")
+                ]
     return sorted(modules - {os.path.abspath(script)}), sorted(packages)
 
 
@@ -268,12 +276,16 @@ def imported(script):
 
 def with_modules(options, script):
     """Returns a runner's options, with the modules beside the script added to its files."""
-    given = [str(path) for option in ("upload_files", "upload_dirs", "upload_archives", "py_files")
-             for path in options.get(option) or []]
+    given = [
+        str(path)
+        for option in ("upload_files", "upload_dirs", "upload_archives", "py_files")
+        for path in options.get(option) or []
+    ]
     names = {os.path.basename(path.split("#")[-1].rstrip("/")) for path in given}
     for option, paths in zip(("upload_files", "upload_dirs"), beside(script)):
         options[option] = list(options.get(option) or []) + [
-            path for path in paths if os.path.basename(path) not in names]
+            path for path in paths if os.path.basename(path) not in names
+        ]
     return options
 
 
@@ -283,30 +295,38 @@ def description(job, runner_class):
 
     logging.basicConfig(format="%(message)s", level=logging.WARNING)
     logging.getLogger("mrjob.conf").addFilter(
-        lambda record: "No configs specified" not in record.getMessage())
-    runner = runner_class(**with_modules(combine_dicts(
-        job._non_option_kwargs(),
-        job._kwargs_from_switches(set(_RUNNER_OPTS)),
-        job._job_kwargs(),
-        {"steps": job._steps_desc()},
-    ), sys.argv[0]))
+        lambda record: "No configs specified" not in record.getMessage()
+    )
+    runner = runner_class(
+        **with_modules(
+            combine_dicts(
+                job._non_option_kwargs(),
+                job._kwargs_from_switches(set(_RUNNER_OPTS)),
+                job._job_kwargs(),
+                {"steps": job._steps_desc()},
+            ),
+            sys.argv[0],
+        )
+    )
     if not runner._num_steps():
         raise ValueError("the job has no steps")
     found = runner.described()
-    found.update({
-        "name": type(job).__name__,
-        "inputs": list(job.options.args),
-        "sort_values": bool(job.sort_values()),
-        "partitioner": job.partitioner(),
-        "input_format": job.hadoop_input_format(),
-        "output_format": job.hadoop_output_format(),
-        "output": job.options.output_dir,
-        "cat_output": job.options.cat_output,
-        "unread": [
-            name for name in ("libjars", "step_output_dir")
-            if getattr(job.options, name, None)],
-        "user_base": site.getuserbase(),
-    })
+    found.update(
+        {
+            "name": type(job).__name__,
+            "inputs": list(job.options.args),
+            "sort_values": bool(job.sort_values()),
+            "partitioner": job.partitioner(),
+            "input_format": job.hadoop_input_format(),
+            "output_format": job.hadoop_output_format(),
+            "output": job.options.output_dir,
+            "cat_output": job.options.cat_output,
+            "unread": [
+                name for name in ("libjars", "step_output_dir") if getattr(job.options, name, None)
+            ],
+            "user_base": site.getuserbase(),
+        }
+    )
     return found
 
 

@@ -7,6 +7,7 @@ modules that only its runners need.
 With `--combine`, the arguments are those of the mapper, and the combiner runs in the same process.
 As `exec` does with separate commands, it gets the mapper's output in pieces that are sorted by key.
 """
+
 import gc
 import io
 import json
@@ -30,7 +31,9 @@ class WebClient(types.ModuleType):
 
         def call(*args, **kwargs):
             import urllib.request
+
             return getattr(urllib.request, name)(*args, **kwargs)
+
         return call
 
 
@@ -110,7 +113,7 @@ def for_each_file():
     The script keeps no state from one file to the next. The files are mapped one after another,
     so the output is in file order. Returns the file's name.
     """
-    frames = open(os.dup(0), "rb")
+    frames = os.fdopen(os.dup(0), "rb")
     # Keep the compiled modules: they come from the side files, which all inputs share.
     kept = {"__pycache__"}.union(os.listdir("."))
     for line in iter(frames.readline, b""):
@@ -139,7 +142,7 @@ def copy_file(frames, writing):
         piece = memoryview(frames.read(size))
         try:
             while piece:
-                piece = piece[os.write(writing, piece):]
+                piece = piece[os.write(writing, piece) :]
         except BrokenPipeError:
             pass
         size = int(frames.readline())
@@ -150,6 +153,7 @@ def delete_except(kept):
     for name in set(os.listdir(".")) - kept:
         if os.path.isdir(name) and not os.path.islink(name):
             import shutil
+
             shutil.rmtree(name)
         else:
             os.remove(name)
@@ -168,9 +172,10 @@ def show_script_only(script, file):
 
     `file` is the current input, if the task has several files.
     """
+
     def shown(kind, error, trace):
         if file:
-            sys.stderr.write("while reading %s:\n" % file)
+            sys.stderr.write(f"while reading {file}:\n")
         own = trace
         while own is not None and own.tb_frame.f_code.co_filename != script:
             own = own.tb_next

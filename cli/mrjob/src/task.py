@@ -5,6 +5,7 @@ archives. With `--raw`, the command's last two arguments are the path of an inpu
 name of the file that it was copied from. mrjob promises that the input has the extension
 of that name, and that compressed files are unpacked.
 """
+
 import os
 import shutil
 import sys
@@ -48,11 +49,11 @@ def unpack(archive, directory):
 def unpacked(path, source):
     """Returns the path of the file, decompressed and with the extension of `source`."""
     base = os.path.basename(source)
-    extension = base[base.index("."):] if "." in base else ""
+    extension = base[base.index(".") :] if "." in base else ""
     for suffix, magic in MAGIC.items():
         if not extension.endswith(suffix):
             continue
-        extension = extension[:-len(suffix)]
+        extension = extension[: -len(suffix)]
         with open(path, "rb") as packed:
             if packed.read(len(magic)) == magic:
                 return decompressed(suffix, path, "./input" + extension)

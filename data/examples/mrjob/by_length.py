@@ -1,5 +1,6 @@
 """Words by length, then initial: the first two fields are the key, the first alone
 says which reducer gets it, so that every length is in one part, in order."""
+
 import re
 
 from mrjob.job import MRJob
@@ -9,7 +10,6 @@ WORD = re.compile(r"\w+")
 
 
 class ByLength(MRJob):
-
     INTERNAL_PROTOCOL = RawProtocol
     OUTPUT_PROTOCOL = RawProtocol
     PARTITIONER = "org.apache.hadoop.mapred.lib.KeyFieldBasedPartitioner"
@@ -21,7 +21,7 @@ class ByLength(MRJob):
 
     def mapper(self, _, line):
         for word in WORD.findall(line.lower()):
-            yield "%02d" % len(word), word[0] + "\t" + word
+            yield f"{len(word):02d}", word[0] + "\t" + word
 
     def reducer(self, length, words):
         seen = []

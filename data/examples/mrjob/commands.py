@@ -1,4 +1,5 @@
 """Steps that are commands: the first letters of lines, counted."""
+
 from mrjob.job import MRJob
 from mrjob.step import MRStep
 
@@ -6,7 +7,6 @@ FIRST = """awk '{ print substr($0, 1, 1) "\\t" "a line" }'"""
 
 
 class Commands(MRJob):
-
     def steps(self):
         return [
             MRStep(mapper_cmd=FIRST, reducer_cmd="uniq -c"),

@@ -1,9 +1,9 @@
 """Counters whose names have spaces and commas in them."""
+
 from mrjob.job import MRJob
 
 
 class Counted(MRJob):
-
     def mapper(self, _, line):
         self.increment_counter("lines", "empty" if not line.strip() else "with words, of any kind")
         self.increment_counter("org.example.Lines", "read")

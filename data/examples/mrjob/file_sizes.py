@@ -1,11 +1,11 @@
 """Lines and bytes of each file: the mapper is given whole files."""
+
 import os
 
 from mrjob.job import MRJob
 
 
 class FileSizes(MRJob):
-
     def mapper_raw(self, input_path, input_uri):
         with open(input_path, "rb") as file:
             content = file.read()

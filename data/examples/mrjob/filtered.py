@@ -1,9 +1,9 @@
 """Words of the lines that a filter lets through, before and after sorting."""
+
 from mrjob.job import MRJob
 
 
 class Filtered(MRJob):
-
     def mapper_pre_filter(self):
         return "grep -i 'the' | tr A-Z a-z"
 

@@ -1,9 +1,9 @@
 """A reducer that stops reading when it has seen enough."""
+
 from mrjob.job import MRJob
 
 
 class FirstLines(MRJob):
-
     JOBCONF = {"mapreduce.job.reduces": "1"}
 
     def mapper(self, _, line):

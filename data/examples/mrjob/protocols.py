@@ -1,11 +1,11 @@
 """Reads JSON, passes pickles between steps, writes text: sets have no JSON form."""
+
 from mrjob.job import MRJob
 from mrjob.protocol import JSONValueProtocol, PickleProtocol, RawValueProtocol
 from mrjob.step import MRStep
 
 
 class Protocols(MRJob):
-
     INPUT_PROTOCOL = JSONValueProtocol
     INTERNAL_PROTOCOL = PickleProtocol
     OUTPUT_PROTOCOL = RawValueProtocol
@@ -28,7 +28,7 @@ class Protocols(MRJob):
 
     def write(self, city, years):
         for year, items in sorted(years, key=lambda it: it[0]):
-            yield None, "%s\t%d\t%s" % (city, year, ",".join(sorted(items)))
+            yield None, f"{city}\t{year:d}\t" + ",".join(sorted(items))
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 """Each word's share of its initial's words: the total comes before the words,
 because values are sorted."""
+
 import re
 
 from mrjob.job import MRJob
@@ -8,7 +9,6 @@ WORD = re.compile(r"\w+")
 
 
 class Shares(MRJob):
-
     SORT_VALUES = True
 
     def mapper(self, _, line):

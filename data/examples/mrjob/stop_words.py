@@ -1,12 +1,12 @@
 """Counts words that are not stop words. A module and a list go with the script, and
 another list is named on the command line."""
+
 from mrjob.job import MRJob
 
 FILE = "own_stop_words.txt"
 
 
 class StopWords(MRJob):
-
     FILES = ["lib/tokens.py", "lib/stop.txt#own_stop_words.txt"]
 
     def configure_args(self):
@@ -16,7 +16,7 @@ class StopWords(MRJob):
 
     def mapper_init(self):
         self.stop = set()
-        for name in [FILE] + self.options.more:
+        for name in [FILE, *self.options.more]:
             assert "/" not in name, name
             with open(name) as file:
                 self.stop.update(file.read().split())

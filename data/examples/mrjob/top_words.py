@@ -1,5 +1,6 @@
 """The most frequent words, in three steps, the second without a mapper and the
 third without a reducer."""
+
 import re
 
 from mrjob.job import MRJob
@@ -9,7 +10,6 @@ WORD = re.compile(r"\w+")
 
 
 class TopWords(MRJob):
-
     def configure_args(self):
         super().configure_args()
         self.add_passthru_arg("--top", type=int, default=10, help="how many")
@@ -32,7 +32,7 @@ class TopWords(MRJob):
         yield None, (sum(counts), word)
 
     def largest(self, _, counted):
-        for count, word in sorted(counted, key=lambda it: (-it[0], it[1]))[:self.options.top]:
+        for count, word in sorted(counted, key=lambda it: (-it[0], it[1]))[: self.options.top]:
             yield word, count
 
     def shout(self, word, count):

@@ -1,11 +1,11 @@
 """A directory and an archive that go with the script."""
+
 import os
 
 from mrjob.job import MRJob
 
 
 class Unpacked(MRJob):
-
     DIRS = ["lib#words"]
 
     def configure_args(self):

@@ -1,4 +1,5 @@
 """How often each word is used."""
+
 import re
 
 from mrjob.job import MRJob
@@ -7,7 +8,6 @@ WORD = re.compile(r"\w+")
 
 
 class WordFreq(MRJob):
-
     def mapper(self, _, line):
         for word in WORD.findall(line):
             yield word.lower(), 1

@@ -78,8 +78,8 @@ fn install(venv: &Path, package: &str) -> bool {
         let command = command.stdout(Stdio::null());
         command.status().is_ok_and(|status| status.success())
     };
-    run(measured("python3".as_ref()).args(["-m", "venv"]).arg(venv))
-        && run(measured(&venv.join("bin/pip"))
+    run(Command::new("python3").args(["-m", "venv"]).arg(venv))
+        && run(Command::new(venv.join("bin/pip"))
             .args([
                 "install",
                 "-q",
@@ -87,14 +87,4 @@ fn install(venv: &Path, package: &str) -> bool {
                 "--no-compile",
             ])
             .args(package.split(' ')))
-}
-
-/// Returns a command that tells the gate its cost. That follows the cache, so the budget omits it.
-fn measured(program: &Path) -> Command {
-    let Some(measure) = std::env::var_os("CI_MEASURE") else {
-        return Command::new(program);
-    };
-    let mut command = Command::new(measure);
-    command.args(["install", "pip"]).arg(program);
-    command
 }

@@ -1,4 +1,5 @@
 """A module that lies beside the script on every worker."""
+
 import re
 
 
