@@ -1,6 +1,5 @@
 //! The identity that commands show to a cluster, and files of identities.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -128,7 +127,7 @@ pub fn authority_of(directory: &Path) -> Result<Authority, IdentityError> {
 /// If there is one already, or it cannot be written.
 pub fn make_authority(directory: &Path) -> Result<Authority, IdentityError> {
     let path = directory.join(AUTHORITY_FILE);
-    fs::create_dir_all(directory).map_err(|source| IdentityError::File {
+    vivat_disk::create_private_dir(directory).map_err(|source| IdentityError::File {
         action: "make",
         path: directory.to_owned(),
         source,

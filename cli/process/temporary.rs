@@ -3,10 +3,12 @@
 //! A process locks such a path before it writes anything there. So a path that has content and no
 //! lock is abandoned. Its name ends with a hash of the machine's name, because a lock on a shared
 //! file system may not show on other machines. Older releases take no lock, and have other names.
+//!
+//! The directories are private, because they hold inputs and results.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, Once};
 use std::time::Duration;
@@ -65,8 +67,7 @@ impl TemporaryDir {
     ///
     /// If the system refuses.
     pub fn new(prefix: &str) -> Result<Self, Failure> {
-        let made = Builder::new().prefix(prefix).suffix(&*SUFFIX).tempdir();
-        let directory = made.map_err(|error| not_made(&error))?;
+        let directory = create_private(&std::env::temp_dir(), prefix, &SUFFIX)?;
         let opened = File::open(directory.path()).map_err(|error| not_made(&error))?;
         Ok(Self {
             directory,
@@ -94,9 +95,8 @@ impl TemporaryDir {
     ///
     /// If the system refuses.
     pub fn unswept(parent: &Path, prefix: &str) -> Result<Self, Failure> {
-        let made = Builder::new().prefix(prefix).tempdir_in(parent);
         Ok(Self {
-            directory: made.map_err(|error| not_made(&error))?,
+            directory: create_private(parent, prefix, "")?,
             _lock: None,
             _sweeper: Sweeper(None),
         })
@@ -111,6 +111,19 @@ impl TemporaryDir {
     pub fn keep(self) -> PathBuf {
         self.directory.keep()
     }
+}
+
+fn create_private(parent: &Path, prefix: &str, suffix: &str) -> Result<TempDir, Failure> {
+    let directory = Builder::new()
+        .prefix(prefix)
+        .suffix(suffix)
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in(parent)
+        .map_err(|error| not_made(&error))?;
+    // It may hold the working directories of commands, or their side files.
+    vivat_disk::ensure_private_dir(directory.path(), vivat_exec::commands_group())
+        .map_err(|error| not_made(&error))?;
+    Ok(directory)
 }
 
 fn not_made(error: &io::Error) -> Failure {

@@ -25,7 +25,8 @@ pub fn init(app: &App, args: &InitArgs) -> Result<(), Failure> {
         check_free(path)?;
     }
     // Comes first, because the password's file may be in this directory too.
-    std::fs::create_dir_all(directory).map_err(|error| Failure::file("make", directory, &error))?;
+    vivat_disk::create_private_dir(directory)
+        .map_err(|error| Failure::file("make", directory, &error))?;
     if let Some(path) = &args.party_password {
         let password = format!("{:032x}\n", rand::random::<u128>());
         files::create(path, &password)?;

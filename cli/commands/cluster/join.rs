@@ -1,6 +1,6 @@
 //! `vivat cluster join`: gives a person or a program an identity, and a master the authority.
 
-use std::fs::{self, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -73,7 +73,8 @@ async fn join_as_client(
         other_keys,
         authority: _,
     } = invitation.join(identity).await?;
-    fs::create_dir_all(folder).map_err(|error| Failure::file("make", folder, &error))?;
+    vivat_disk::create_private_dir(folder)
+        .map_err(|error| Failure::file("make", folder, &error))?;
     files::replace(&identity_file, &credential.to_pem())?;
     if known.is_none() {
         add_context(app, &config_file, args, invitation.masters())?;
@@ -177,7 +178,7 @@ async fn join_as_master(
     let authority = joined
         .authority
         .ok_or_else(|| Failure::failed("the cluster sent no authority"))?;
-    fs::create_dir_all(dir).map_err(|error| Failure::file("make", dir, &error))?;
+    vivat_disk::create_private_dir(dir).map_err(|error| Failure::file("make", dir, &error))?;
     files::create(&path, &authority)?;
     if app.print.is_json() {
         return app.json(&json!({"name": identity.to_string(), "authority": path}));
@@ -228,7 +229,7 @@ mod tests {
         }
         assert_eq!(replaced(&new, "two:7070", "client/submit/bob"), None);
         // If the file is gone, there is no key to protect.
-        fs::remove_file(&file).unwrap();
+        std::fs::remove_file(&file).unwrap();
         let again = replaced(&former, "one:7070", "client/submit/bob");
         assert_eq!(again.as_ref(), Some(&file));
         assert_eq!(replaced(&former, "two:7070", "client/submit/bob"), None);

@@ -1,6 +1,6 @@
 //! One child of `vivat dev`.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
@@ -78,7 +78,7 @@ impl Child {
         }
         arguments.push(format!("--parent={}", std::process::id()));
         let log = layout.logs().join(format!("{}.log", member.name));
-        fs::create_dir_all(layout.logs())
+        vivat_disk::ensure_private_dir(&layout.logs(), None)
             .map_err(|error| Failure::file("make", &layout.logs(), &error))?;
         Ok(Self {
             role: member.role,

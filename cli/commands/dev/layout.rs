@@ -69,7 +69,11 @@ impl Layout {
     /// Exit 4 when the directory or a port is taken, or holds a cluster with
     /// another number of masters.
     pub fn open(directory: &Path, args: &DevArgs) -> Result<Self, Failure> {
-        fs::create_dir_all(directory).map_err(|error| Failure::file("make", directory, &error))?;
+        // An existing directory may hold other things, so only what is made in it is private.
+        if !directory.exists() {
+            vivat_disk::ensure_private_dir(directory, vivat_exec::commands_group())
+                .map_err(|error| Failure::file("make", directory, &error))?;
+        }
         let directory = fs::canonicalize(directory)
             .map_err(|error| Failure::file("find", directory, &error))?;
         let lock = lock(&directory)?;
@@ -151,7 +155,7 @@ impl Layout {
         };
         for member in &self.members {
             let directory = self.directory.join(&member.name);
-            fs::create_dir_all(&directory)
+            vivat_disk::create_private_dir(&directory)
                 .map_err(|error| Failure::file("make", &directory, &error))?;
         }
         issue()

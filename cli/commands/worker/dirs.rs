@@ -51,7 +51,7 @@ pub fn take(dir: &Path, all: &Path) -> io::Result<Option<LockedDir>> {
 
 /// Returns `None` if another process has the directory.
 fn lock(dir: &Path) -> io::Result<Option<FileLock>> {
-    fs::create_dir_all(dir)?;
+    vivat_disk::create_private_dir(dir)?;
     FileLock::take(&dir.join(LOCK))
 }
 

@@ -192,7 +192,8 @@ async fn join(args: &WorkerArgs) -> Result<Option<Vec<String>>, Failure> {
         }
         None => invitation.join(&identity).await?,
     };
-    std::fs::create_dir_all(&args.dir).map_err(|error| Failure::file("make", &args.dir, &error))?;
+    vivat_disk::create_private_dir(&args.dir)
+        .map_err(|error| Failure::file("make", &args.dir, &error))?;
     if in_party {
         let party = args.dir.join(PARTY_FILE);
         std::fs::write(&party, "").map_err(|error| Failure::file("write", &party, &error))?;

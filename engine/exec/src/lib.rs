@@ -80,7 +80,8 @@ pub use sandbox::{PARTS_FOR_SECRETS, missing_parts};
 pub use supervisor::supervise;
 pub use supervisors::set_supervisor;
 pub use system::{
-    delegated as delegated_groups, group_memory_bytes, group_memory_high_bytes, own_binary,
+    commands_group, delegated as delegated_groups, group_memory_bytes, group_memory_high_bytes,
+    own_binary,
 };
 #[cfg(feature = "wasm")]
 pub use wasm::ENTRY as MODULE_ENTRY;

@@ -7,7 +7,9 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::fs::DirBuilder;
 use std::io::{self, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{self, AtomicU32};
@@ -174,7 +176,7 @@ impl<'s> Commands<'s> {
         let number = NUMBER.fetch_add(1, atomic::Ordering::Relaxed);
         let name = format!("vivat-oracle-{}-{number}", std::process::id());
         let directory = std::env::temp_dir().join(name);
-        std::fs::create_dir(&directory)?;
+        DirBuilder::new().mode(0o700).create(&directory)?;
         let (secrets, mut mask) = (SECRETS.lock().clone(), Mask::default());
         mask.add(&secrets);
         let commands = Self {

@@ -78,6 +78,12 @@ pub(super) fn can_change_users() -> bool {
     false
 }
 
+/// Returns `None`: commands run as the worker's user.
+#[must_use]
+pub fn commands_group() -> Option<u32> {
+    None
+}
+
 /// A user for commands. There is none.
 #[derive(Debug)]
 pub(super) enum Lease {}

@@ -5,8 +5,9 @@
 //! after [`replace`] has returned, the new one.
 
 use std::fmt::Display;
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{ErrorKind, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use super::StorageError;
@@ -67,7 +68,8 @@ pub(super) fn sync_file(path: &Path) -> Result<(), StorageError> {
     file.sync_all().map_err(io("sync", path))
 }
 
-/// Creates a directory and its missing parents, durably.
+/// Creates a private directory and its missing parents, durably. Closes it to other users if it
+/// exists.
 ///
 /// Each level is synced before the next one is created. So after a crash only the lowest existing
 /// level may not be durable, and the next call syncs that one again.
@@ -84,7 +86,8 @@ pub fn create_directory(path: &Path) -> Result<(), StorageError> {
     let missing = named().take_while(|level| !level.is_dir()).count();
     let levels: Vec<&Path> = named().take(missing + 1).collect();
     for level in levels.into_iter().rev() {
-        match fs::create_dir(level) {
+        let mode = if level == path { 0o700 } else { 0o755 };
+        match DirBuilder::new().mode(mode).create(level) {
             Ok(()) => {}
             Err(_) if level.is_dir() => {}
             Err(error) => return Err(io("create", level)(error)),
@@ -95,7 +98,7 @@ pub fn create_directory(path: &Path) -> Result<(), StorageError> {
             None => {}
         }
     }
-    Ok(())
+    vivat_disk::ensure_private_dir(path, None).map_err(io("close to other users", path))
 }
 
 /// Passes a failpoint between two steps of the storage code.

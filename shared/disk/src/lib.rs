@@ -1,10 +1,13 @@
-//! Locks and durable changes of local files, for masters, workers and the command line.
+//! Locks, private directories and durable changes of local files, for masters, workers and the
+//! command line.
 
 mod lock;
 mod private;
+mod private_dir;
 
 pub use lock::FileLock;
 pub use private::PrivateFile;
+pub use private_dir::{create_private_dir, ensure_private_dir};
 
 use std::path::Path;
 use std::{fs, io};

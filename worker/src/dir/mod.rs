@@ -2,12 +2,14 @@
 //! files.
 //!
 //! All paths below the directory are made here, from typed ids; no text from the network is used as
-//! a path. A file lock, released when the process ends, keeps other processes out.
+//! a path. A file lock, released when the process ends, keeps other processes out. The directory is
+//! closed to other users.
 //!
 //! ```text
 //! lock         held for as long as the process lives
 //! identity     the uid, minted once (fsync)
 //! cluster      the cluster whose jobs' files lie here
+//! revoked      the last list of revoked members, for masters that come from a backup
 //! running      what each slot runs now: see `running`
 //! segments/    job-N/ATTEMPT.seg: finished map outputs
 //! scratch/     cell-N/: spills of a slot; job-N/ATTEMPT/: fetched segments;
@@ -34,8 +36,9 @@ use std::time::Instant;
 use std::{fs, io};
 
 use parking_lot::{Mutex, MutexGuard};
-use vivat_disk::{FileLock, is_full, remove_file, remove_tree};
+use vivat_disk::{FileLock, ensure_private_dir, is_full, remove_file, remove_tree};
 use vivat_engine::disk::{self, describe};
+use vivat_exec::commands_group;
 use vivat_failpoint::point;
 use vivat_ground::Threads;
 use vivat_shared::cause::FailureCause;
@@ -151,11 +154,11 @@ impl WorkerDir {
     /// Locks the directory and creates what is missing. Changes nothing if a newer program wrote
     /// one of its files. `temporary` is an optional directory that is deleted on exit.
     pub(crate) fn open(root: &Path, temporary: Option<&Path>) -> Result<Self, DirError> {
-        fs::create_dir_all(root).map_err(DirError::io("create", root))?;
+        ensure_private_dir(root, commands_group()).map_err(DirError::io("create", root))?;
         let lock = lock(root)?;
         versions::check(root)?;
-        for path in [root.join("segments"), root.join("staging")] {
-            fs::create_dir_all(&path).map_err(DirError::io("create", &path))?;
+        for path in ["segments", "staging", "store"].map(|name| root.join(name)) {
+            ensure_private_dir(&path, None).map_err(DirError::io("create", &path))?;
         }
         let write = writer_of_notes(is_below(temporary, root));
         let dir = Self {
@@ -181,7 +184,7 @@ impl WorkerDir {
     pub(crate) fn empty_scratch(&self) -> Result<(), DirError> {
         let scratch = self.root.join("scratch");
         disk::remove_tree(&scratch).map_err(DirError::io("empty", &scratch))?;
-        fs::create_dir(&scratch).map_err(DirError::io("create", &scratch))
+        ensure_private_dir(&scratch, commands_group()).map_err(DirError::io("create", &scratch))
     }
 
     /// Sets the threads on which its files are read and written.

@@ -31,6 +31,7 @@ pub use group::delegated;
 pub use hierarchy::{group_memory_bytes, group_memory_high_bytes};
 pub(super) use private::private_folders;
 pub(super) use processes::{below, cpu_time, kill_all};
+pub use user::commands_group;
 pub(super) use user::{Lease, can_change_users};
 
 use super::child_end::watch_in_thread;

@@ -4,6 +4,9 @@
 //! To reserve an id, a process binds a name as an abstract socket. Two processes cannot bind the
 //! same name, and the kernel frees it when the last process with that socket ends. So workers on
 //! one machine need not know of each other.
+//!
+//! All these users are also in one group, which may enter the worker's private directories. Their
+//! working directories are in there.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -12,7 +15,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use rustix::process::{Gid, Uid};
+use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{
     CapabilitySet, capabilities, set_thread_groups, set_thread_res_gid, set_thread_res_uid,
 };
@@ -21,7 +24,7 @@ use rustix::thread::{
 const FIRST: u32 = 1_900_000_000;
 /// Start of the range if there are only 16-bit ids, as in some containers.
 const FIRST_OF_FEW: u32 = 50_000;
-/// Size of the range.
+/// The number of users in the range. The id after them is that of their common group.
 const COUNT: u32 = 10_000;
 /// How many ids are tried.
 const TRIES_MAX: u32 = 64;
@@ -36,11 +39,8 @@ pub(crate) struct Lease {
 impl Lease {
     pub fn take() -> io::Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let map = std::fs::read_to_string("/proc/self/uid_map")?;
-        let first = [FIRST, FIRST_OF_FEW]
-            .into_iter()
-            .find(|first| has(&map, *first));
-        let first = first.ok_or_else(|| io::Error::other("there is no free range of user ids"))?;
+        let first =
+            first_id().ok_or_else(|| io::Error::other("there is no free range of user ids"))?;
         // Each worker starts at a different id. Otherwise they would all try the same ids in turn.
         let start = std::process::id().wrapping_mul(97);
         for _ in 0..TRIES_MAX {
@@ -70,6 +70,27 @@ impl Lease {
     }
 }
 
+/// Returns the start of the range, if this process has one.
+fn first_id() -> Option<u32> {
+    static FOUND: OnceLock<Option<u32>> = OnceLock::new();
+    *FOUND.get_or_init(|| {
+        let map = std::fs::read_to_string("/proc/self/uid_map").ok()?;
+        [FIRST, FIRST_OF_FEW]
+            .into_iter()
+            .find(|first| has(&map, *first))
+    })
+}
+
+/// Returns the group of all commands, if they run as users of their own. A private directory must
+/// let this group pass if commands need a file below it.
+#[must_use]
+pub fn commands_group() -> Option<u32> {
+    if !geteuid().is_root() || !can_change_users() {
+        return None;
+    }
+    first_id().map(|first| first + COUNT)
+}
+
 /// Returns true if this process, which is root, may become another user.
 pub(crate) fn can_change_users() -> bool {
     static CAN: OnceLock<bool> = OnceLock::new();
@@ -95,14 +116,14 @@ fn has(map: &str, first: u32) -> bool {
             return false;
         };
         let wanted = u64::from(first);
-        begin <= wanted && wanted + u64::from(COUNT) <= begin + count
+        begin <= wanted && wanted + u64::from(COUNT) < begin + count
     })
 }
 
-/// Changes this thread to that user and its group, without any other groups. This is permanent.
+/// Changes this thread to that user, with its own group and the common one. This is permanent.
 pub(super) fn become_user(user: u32) -> io::Result<()> {
     let (uid, gid) = (Uid::from_raw(user), Gid::from_raw(user));
-    set_thread_groups(&[])?;
+    set_thread_groups(commands_group().map(Gid::from_raw).as_slice())?;
     set_thread_res_gid(gid, gid, gid)?;
     set_thread_res_uid(uid, uid, uid)?;
     Ok(())

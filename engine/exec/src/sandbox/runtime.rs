@@ -6,9 +6,11 @@
 
 use std::fs::{self, File};
 use std::io::Read;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+
+use crate::system::commands_group;
 
 /// What may be read next to a directory `bin`.
 const BESIDE_BIN: [&str; 5] = ["lib", "lib64", "libexec", "include", "pyvenv.cfg"];
@@ -107,7 +109,7 @@ pub(crate) fn find(program: &str, path: &str, directory: &Path) -> Option<PathBu
         .find(|path| path.is_file())
 }
 
-/// Returns true if every user can read it.
+/// Returns true if a command with a user of its own can read it.
 pub(super) fn is_open(path: &Path) -> bool {
     let Ok(found) = fs::metadata(path) else {
         return false;
@@ -116,11 +118,15 @@ pub(super) fn is_open(path: &Path) -> bool {
     found.permissions().mode() & needed == needed && is_reachable(path)
 }
 
-/// Returns true if every user can reach the path, through all links on the way. Python in a virtual
-/// environment is such a link. Its target may be accessible while the environment is not.
+/// Returns true if a command with a user of its own can reach the path, through all links on the
+/// way. Python in a virtual environment is such a link. Its target may be accessible while the
+/// environment is not.
 pub(super) fn is_reachable(path: &Path) -> bool {
     let may_enter = |directory: &Path| {
-        fs::metadata(directory).is_ok_and(|found| found.permissions().mode() & 0o1 != 0)
+        fs::metadata(directory).is_ok_and(|found| {
+            let is_in_group = Some(found.gid()) == commands_group();
+            found.mode() & if is_in_group { 0o10 } else { 0o1 } != 0
+        })
     };
     let leads_on = |part: &Path| match (fs::read_link(part), part.parent()) {
         (Ok(target), Some(directory)) => is_reachable(&directory.join(target)),
