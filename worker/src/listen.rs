@@ -25,8 +25,8 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 /// that waits for the disk must not hold up the others.
 const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
-/// Opens the listener, with TLS if the worker has an identity. Without one, everybody who can
-/// connect may call everything, so only loopback addresses are accepted.
+/// Opens the listener, with TLS if the worker has an identity. Without one, callers are known only
+/// as users of this machine, so only loopback addresses are accepted.
 pub(crate) fn listen(
     listen: Listen,
     host: Option<String>,

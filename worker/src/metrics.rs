@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{ConnectInfo, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -18,7 +18,8 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use vivat_ground::{Arriving, Listener};
+use vivat_ground::local_user::NEEDS_IDENTITIES;
+use vivat_ground::{Arriving, Authentication, Caller, Listener};
 use vivat_identity::{Admission, Keyring, Spoken};
 use vivat_shared::ids::WorkerEpoch;
 use vivat_store::Usage;
@@ -69,7 +70,8 @@ pub(crate) fn listen(
 pub(crate) async fn serve(facts: Facts, listener: Arriving, stop: CancellationToken) {
     let router = Router::new()
         .route("/metrics", get(render))
-        .with_state(facts);
+        .with_state(facts)
+        .into_make_service_with_connect_info::<Caller>();
     tokio::select! {
         served = axum::serve(listener, router) => if let Err(error) = served {
             tracing::error!(error = %error, "the metrics are no longer served");
@@ -78,7 +80,13 @@ pub(crate) async fn serve(facts: Facts, listener: Arriving, stop: CancellationTo
     }
 }
 
-async fn render(State(facts): State<Facts>) -> Response {
+async fn render(
+    ConnectInfo(Caller(peer)): ConnectInfo<Caller>,
+    State(facts): State<Facts>,
+) -> Response {
+    if peer.standing == Authentication::OtherUser {
+        return (StatusCode::FORBIDDEN, format!("{NEEDS_IDENTITIES}\n")).into_response();
+    }
     let usage = facts.health.disk_space().await.blocks;
     let mut body = String::new();
     match text::encode(&mut body, &registry(&facts, usage)) {

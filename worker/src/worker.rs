@@ -92,6 +92,7 @@ impl Worker {
         reason = "it connects the parts in the order in which they start"
     )]
     pub fn start(mut config: WorkerConfig) -> Result<WorkerHandle, StartError> {
+        config.environment.transport = config.environment.transport.among_own_user();
         let (limits, attempts) = (limits(&mut config)?, attempts(&mut config));
         let (runtime, rules) = (Handle::current(), Arc::new(config.rules()));
         let dir = open_dir(&config)?;

@@ -10,10 +10,10 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use vivat_ground::browsers::{Foreign, Names};
+use vivat_ground::local_user::is_own_caller;
 use vivat_identity::sha256;
 
 use super::listen::Listening;
-use super::peer::is_own;
 
 /// The user name that goes with the password.
 const USER: &str = "vivat";
@@ -70,7 +70,7 @@ impl Guard {
             return Some((StatusCode::FORBIDDEN, why).into_response());
         }
         let wanted = match &self.0.access {
-            Access::Owner(at) if peer.is_some_and(|peer| is_own(peer, *at)) => return None,
+            Access::Owner(at) if peer.is_some_and(|peer| is_own_caller(peer, *at)) => return None,
             Access::Owner(_) => {
                 let why = "these pages belong to another user of this machine; start your own \
                     `vivat ui`, or this one with --password-file\n";

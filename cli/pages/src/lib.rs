@@ -22,7 +22,6 @@ mod listen;
 mod live;
 mod overview;
 mod pagination;
-mod peer;
 mod recent;
 mod replay;
 pub mod report;

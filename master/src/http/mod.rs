@@ -19,6 +19,7 @@ use axum::routing::get;
 use tokio_util::sync::CancellationToken;
 use vivat_core::{State, view};
 use vivat_ground::browsers::Names;
+use vivat_ground::local_user::NEEDS_IDENTITIES;
 use vivat_ground::{Arriving, Authentication, Caller, Listener};
 use vivat_identity::Keyring;
 use vivat_shared::health::Health;
@@ -135,6 +136,7 @@ async fn render(
     };
     let refused = match &peer.standing {
         Authentication::Local => None,
+        Authentication::OtherUser => Some(format!("{NEEDS_IDENTITIES}\n")),
         Authentication::Known(holder) => {
             let (identity, key) = (&holder.identity, holder.key);
             let refuses = |state: &State| state.admission().refuses(identity, Some(key));

@@ -16,7 +16,9 @@ pub(super) fn secure(
     config: &mut MasterConfig,
     stop: CancellationToken,
 ) -> Result<Option<JoinHandle<()>>, StartError> {
+    let transport = std::mem::take(&mut config.environment.transport);
     let Some(authority) = config.authority.clone() else {
+        config.environment.transport = transport.among_own_user();
         return Ok(None);
     };
     let life = config.certificate_life;
@@ -24,7 +26,6 @@ pub(super) fn secure(
         .credential(&identity(config.seat), Validity::lasting(life))
         .and_then(Keyring::new)
         .map_err(StartError::Identity)?;
-    let transport = std::mem::take(&mut config.environment.transport);
     config.environment.transport = transport.secured(keyring.clone());
     Ok(Some(tokio::spawn(async move {
         tokio::select! {

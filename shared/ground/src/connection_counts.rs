@@ -43,7 +43,7 @@ impl ConnectionCounts {
     /// Counts a connection. Returns `None` if the peer is already at its limit.
     pub(crate) fn enter(&self, peer: &Peer) -> Option<Member> {
         let parties = match &peer.standing {
-            Authentication::Local => Vec::new(),
+            Authentication::Local | Authentication::OtherUser => Vec::new(),
             Authentication::Known(holder) => {
                 vec![(Party::Known(holder.identity.clone()), KNOWN_MAX)]
             }

@@ -1,7 +1,7 @@
 //! Authorises every request before the service sees it.
 //!
-//! On a connection without TLS, every request is allowed, because such a listener is only on
-//! loopback. A request without a [`Peer`] is treated as if it had no certificate.
+//! On a connection without TLS, this process's user and root may make every request, and others
+//! none. A request without a [`Peer`] is treated as if it had no certificate.
 
 use std::net::IpAddr;
 use std::task::{Context, Poll};
@@ -14,6 +14,7 @@ use tower_layer::Layer;
 use vivat_shared::caller::{Caller, Holder};
 use vivat_shared::joining::Digest;
 
+use crate::local_user::NEEDS_IDENTITIES;
 use crate::peer::{Authentication, Peer};
 
 /// Returns who makes a request.
@@ -24,6 +25,7 @@ use crate::peer::{Authentication, Peer};
 pub fn caller(extensions: &Extensions) -> Result<Caller, Status> {
     match extensions.get::<Peer>().map(|peer| &peer.standing) {
         Some(Authentication::Local) => Ok(Caller::Local),
+        Some(Authentication::OtherUser) => Err(Status::unauthenticated(NEEDS_IDENTITIES)),
         Some(Authentication::Known(holder)) => Ok(Caller::Known(holder.identity.clone())),
         Some(Authentication::Anonymous) | None => {
             Err(Status::unauthenticated("this needs an identity"))
@@ -36,7 +38,7 @@ pub fn caller(extensions: &Extensions) -> Result<Caller, Status> {
 pub fn key(extensions: &Extensions) -> Option<Digest> {
     match &extensions.get::<Peer>()?.standing {
         Authentication::Known(holder) => Some(holder.key),
-        Authentication::Local | Authentication::Anonymous => None,
+        Authentication::Local | Authentication::OtherUser | Authentication::Anonymous => None,
     }
 }
 
@@ -89,6 +91,7 @@ where
         let peer = request.extensions().get::<Peer>();
         let judged = match peer.map(|peer| &peer.standing) {
             Some(Authentication::Local) => Ok(()),
+            Some(Authentication::OtherUser) => Err(Status::unauthenticated(NEEDS_IDENTITIES)),
             Some(Authentication::Known(holder)) => (self.judge)(path, Some(holder)),
             Some(Authentication::Anonymous) | None => (self.judge)(path, None),
         };

@@ -2,7 +2,7 @@
 
 mod tls_accept;
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -16,6 +16,7 @@ use tonic::transport::server::{Connected, TcpIncoming};
 use vivat_identity::{Admission, Keyring, Spoken};
 use vivat_shared::caller::Holder;
 
+use crate::local_user::is_own_caller;
 use crate::peer::{Authentication, Peer};
 use crate::throttle::{Throttle, Throttled};
 use crate::transport::Stream;
@@ -190,15 +191,28 @@ impl Connection {
     /// Returns the caller.
     #[must_use]
     pub fn peer(&self) -> Peer {
-        let address = match self {
-            Self::Tcp(stream) => stream.peer_addr().ok(),
-            Self::Other(_) => None,
+        let standing = match self {
+            Self::Tcp(stream) => match (stream.peer_addr(), stream.local_addr()) {
+                (Ok(peer), Ok(here)) if is_own_caller(peer, here) => Authentication::Local,
+                _ => Authentication::OtherUser,
+            },
+            Self::Other(_) => Authentication::Local,
             Self::Tls(secured) => return secured.peer().clone(),
             Self::Throttled(throttled) => return throttled.get_ref().peer(),
         };
         Peer {
-            address,
-            standing: Authentication::Local,
+            address: self.address(),
+            standing,
+        }
+    }
+
+    /// Returns the caller's address, if the network has addresses.
+    fn address(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Tcp(stream) => stream.peer_addr().ok(),
+            Self::Other(_) => None,
+            Self::Tls(secured) => secured.peer().address,
+            Self::Throttled(throttled) => throttled.get_ref().address(),
         }
     }
 }

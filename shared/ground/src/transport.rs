@@ -49,6 +49,7 @@ pub struct Transport {
 enum Security {
     #[default]
     None,
+    OwnUser,
     Known(Keyring),
     Stranger(Arc<FirstSeen>),
 }
@@ -70,6 +71,19 @@ impl Transport {
             security: Security::Known(keyring),
             ..self
         }
+    }
+
+    /// Connects only to listeners of this process's user and of root, unless it has TLS.
+    ///
+    /// Masters and workers need this: while a master is down, another user could take its port, and
+    /// then get the log or give out tasks. Clients do not, so that root can call anybody's cluster.
+    #[must_use]
+    pub fn among_own_user(self) -> Self {
+        let security = match self.security {
+            Security::None | Security::OwnUser => Security::OwnUser,
+            tls @ (Security::Known(_) | Security::Stranger(_)) => tls,
+        };
+        Self { security, ..self }
     }
 
     /// Adds TLS without an identity, for a process that hasn't joined the cluster yet. It can only
@@ -121,7 +135,7 @@ impl Transport {
     pub fn keyring(&self) -> Option<&Keyring> {
         match &self.security {
             Security::Known(keyring) => Some(keyring),
-            Security::None | Security::Stranger(_) => None,
+            Security::None | Security::OwnUser | Security::Stranger(_) => None,
         }
     }
 
@@ -130,7 +144,8 @@ impl Transport {
     #[must_use]
     pub fn channel(&self, endpoint: &Endpoint, dialled: Dialled) -> Channel {
         let tls = self.tls(dialled);
-        if tls.is_none() && self.network.is_none() && self.throttle.is_none() {
+        let is_plain = matches!(self.security, Security::None);
+        if is_plain && self.network.is_none() && self.throttle.is_none() {
             return endpoint.connect_lazy();
         }
         let dialer = Dialer::new(endpoint, self, tls.clone());
@@ -149,7 +164,7 @@ impl Transport {
 
     fn tls(&self, dialled: Dialled) -> Option<Arc<ClientConfig>> {
         match &self.security {
-            Security::None => None,
+            Security::None | Security::OwnUser => None,
             Security::Known(keyring) => Some(keyring.client(dialled, Spoken::Http2)),
             Security::Stranger(seen) => Some(seen.client(Spoken::Http2)),
         }

@@ -182,7 +182,7 @@ async fn replaced_credential_is_shown_from_the_next_handshake_on() {
     for name in ["client/read/old", "client/read/new"] {
         let known = match peers.recv().await.unwrap().standing {
             Authentication::Known(holder) => Some(holder.identity.to_string()),
-            Authentication::Local | Authentication::Anonymous => None,
+            Authentication::Local | Authentication::OtherUser | Authentication::Anonymous => None,
         };
         assert_eq!(known.as_deref(), Some(name));
     }

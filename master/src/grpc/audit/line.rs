@@ -77,7 +77,9 @@ impl Line {
         let peer = request.extensions().get::<Peer>();
         let caller = peer.map_or(Authentication::Anonymous, |peer| peer.standing.clone());
         // The guard refuses and counts these calls. Their requests must stay unread.
-        if caller == Authentication::Anonymous && rules::check(path, None).is_err() {
+        let lacks_identity =
+            caller == Authentication::Anonymous && rules::check(path, None).is_err();
+        if lacks_identity || caller == Authentication::OtherUser {
             return None;
         }
         Some(Self {
@@ -143,7 +145,7 @@ impl Drop for Line {
 
         let (who, key) = match &self.caller {
             Authentication::Local => ("local".to_owned(), None),
-            Authentication::Anonymous => ("anonymous".to_owned(), None),
+            Authentication::Anonymous | Authentication::OtherUser => ("anonymous".to_owned(), None),
             Authentication::Known(holder) => {
                 (holder.identity.to_string(), Some(holder.key.to_string()))
             }
@@ -203,7 +205,10 @@ impl LineLimits {
             Authentication::Known(holder) if matches!(outcome, Outcome::Refused(_)) => {
                 self.refused.lock().allows(&holder.key, now)
             }
-            Authentication::Anonymous | Authentication::Known(_) | Authentication::Local => true,
+            Authentication::Anonymous
+            | Authentication::Known(_)
+            | Authentication::Local
+            | Authentication::OtherUser => true,
         }
     }
 }

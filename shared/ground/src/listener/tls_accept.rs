@@ -100,7 +100,7 @@ async fn accept(
             }
             None => return,
         };
-        let address = connection.peer().address;
+        let address = connection.address();
         if !queue.has_place(address.map(|address| address.ip())) {
             tracing::debug!(
                 ?address,

@@ -1,9 +1,10 @@
-//! Makes the connections that tonic can't make itself: over another network, throttled, or with
-//! TLS.
+//! Makes the connections that tonic can't make itself: over another network, throttled, with TLS,
+//! or only to the process's own user.
 
 use std::error::Error;
 use std::io;
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, Once};
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
@@ -16,7 +17,8 @@ use tokio_rustls::TlsConnector;
 use tonic::codegen::{Service, http::Uri};
 use tonic::transport::Endpoint;
 
-use super::{Network, Stream, Transport};
+use super::{Network, Security, Stream, Transport};
+use crate::local_user::{NEEDS_IDENTITIES, is_own_listener};
 use crate::throttle::{Throttle, Throttled};
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -30,6 +32,7 @@ pub(crate) struct Dialer {
     relay: Option<String>,
     tls: Option<Arc<ClientConfig>>,
     throttle: Option<Throttle>,
+    needs_own_user: bool,
 }
 
 enum Way {
@@ -60,6 +63,7 @@ impl Dialer {
             relay: transport.relay.clone(),
             tls,
             throttle: transport.throttle().cloned(),
+            needs_own_user: matches!(transport.security, Security::OwnUser),
         }
     }
 }
@@ -96,7 +100,14 @@ impl Service<Uri> for Dialer {
         let connecting: BoxFuture<'static, Result<Box<dyn Stream>, Failure>> = match &mut self.way {
             Way::Tcp(tcp) => {
                 let connecting = tcp.call(uri);
-                Box::pin(async { Ok(Box::new(connecting.await?.into_inner()) as Box<dyn Stream>) })
+                let needs_own_user = self.needs_own_user;
+                Box::pin(async move {
+                    let stream = connecting.await?.into_inner();
+                    if needs_own_user {
+                        check_listener(stream.peer_addr()?)?;
+                    }
+                    Ok(Box::new(stream) as Box<dyn Stream>)
+                })
             }
             Way::Other(network) => match (uri.host(), uri.port_u16()) {
                 (Some(host), Some(port)) => {
@@ -129,4 +140,20 @@ impl Service<Uri> for Dialer {
             Ok(TokioIo::new(Box::new(stream) as Box<dyn Stream>))
         })
     }
+}
+
+/// Refuses a listener of another user. One on another machine needs an identity, and says so itself.
+fn check_listener(address: SocketAddr) -> io::Result<()> {
+    // Callers take the refusal for an address without a listener, and try again and again.
+    static LOGGED: Once = Once::new();
+    if !address.ip().is_loopback() || is_own_listener(address) {
+        return Ok(());
+    }
+    LOGGED.call_once(|| {
+        tracing::error!(%address, problem = NEEDS_IDENTITIES, "another user listens there");
+    });
+    Err(io::Error::new(
+        io::ErrorKind::ConnectionRefused,
+        NEEDS_IDENTITIES,
+    ))
 }
