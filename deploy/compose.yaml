@@ -98,8 +98,10 @@ services:
       VIVAT_WORKER_JOIN: master-0:7070,master-1:7070,master-2:7070
       VIVAT_WORKER_PARTY_PASSWORD_FILE: /party/password
       VIVAT_WORKER_DIRS: /workers
-      # All workers are ours, so URLs of jobs may lead to other containers.
+      # All workers are ours, so URLs of jobs may lead to other containers, and jobs may use the
+      # credentials that the workers have.
       VIVAT_WORKER_URL_NETWORKS: any
+      VIVAT_WORKER_OWN_CREDENTIALS: share
     depends_on:
       party: {condition: service_completed_successfully}
     # Each container takes a directory in /workers that no other one has, with all that is in it.

@@ -17,9 +17,10 @@ pub struct CommandArgs {
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub programs: Vec<String>,
     /// Confine commands: require (refuse them if the sandbox lacks any part but `attributes`),
-    /// best-effort (as far as the machine can) or off
-    #[arg(long, value_name = "HOW", default_value = "best-effort")]
-    pub sandbox: SandboxMode,
+    /// basic (refuse them if it lacks `files` or `calls`), best-effort (as far as the machine can)
+    /// or off [default: best-effort; for the jobs of other people: basic]
+    #[arg(long, value_name = "HOW")]
+    pub sandbox: Option<SandboxMode>,
     /// Give network access to commands that ask for it: on or off
     #[arg(
         long,
@@ -67,10 +68,11 @@ impl CommandArgs {
     /// Returns the rules for the worker.
     pub fn rules(&self) -> CommandRules {
         CommandRules {
-            sandbox: self.sandbox,
+            sandbox: self.sandbox.unwrap_or_default(),
             network: self.command_network,
             sockets: self.command_sockets,
             reads: self.command_reads.clone(),
+            open_files: None,
             closed: None,
             memory_bytes: self.command_memory.map(|memory| memory.0),
             groups: None,

@@ -285,7 +285,7 @@ pub struct WorkerArgs {
     #[arg(long, value_name = "K=V,...", value_delimiter = ',')]
     pub labels: Vec<super::settings::Param>,
     /// Files and whole directories that jobs may read and write by path; `/` allows all that this
-    /// user may access [default: all if it listens on loopback, else none]
+    /// user may access [default: none; if it listens on loopback: all for the jobs of admins]
     #[arg(long, value_name = "PATH,...", value_delimiter = ',')]
     pub files: Option<Vec<PathBuf>>,
     /// Networks that URLs of jobs may lead to: any, public, none, or networks like 10.1.0.0/16.

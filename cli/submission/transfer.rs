@@ -8,7 +8,7 @@ use std::path::Path;
 
 use rustix::fs::Access;
 use vivat_client::{LeaderClient, host};
-use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
+use vivat_shared::permission::WorkerSettings;
 use vivat_shared::settings::{LEAVES_LABEL, USER_LABEL};
 use vivat_shared::view::WorkerState;
 use vivat_view::failure::Failure;
@@ -178,8 +178,11 @@ async fn foreign_accounts(
     });
     let any_live = !nodes.is_empty();
     nodes.retain(|node| {
-        let label = node.worker.labels.get(OPEN_FILES_LABEL);
-        let open = OpenFiles::from_label(label.map(String::as_str));
+        let settings = WorkerSettings {
+            labels: &node.worker.labels,
+            is_for_admin: client.is_admin(),
+        };
+        let open = settings.open_files();
         node.host == host && files.iter().all(|path| open.have(path))
     });
     if any_live && nodes.is_empty() {

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
+use crate::files::OpenFiles;
 use crate::job::StepSpec;
 use crate::settings::{COMMAND_NETWORK_LABEL, OFF};
 
@@ -15,9 +16,10 @@ use crate::settings::{COMMAND_NETWORK_LABEL, OFF};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Display)]
 #[display("{}", self.word())]
 pub enum SandboxMode {
-    /// All parts of the sandbox must work, or commands aren't run; see
-    /// [`SandboxPart::is_required`] for the exception.
+    /// Commands run only if all parts of the sandbox but `attributes` work.
     Require,
+    /// Commands run only if they can be kept from the files of the worker's user.
+    Basic,
     /// Uses every part of the sandbox that the machine supports.
     #[default]
     BestEffort,
@@ -31,9 +33,33 @@ impl SandboxMode {
     pub const fn word(self) -> &'static str {
         match self {
             Self::Require => "require",
+            Self::Basic => "basic",
             Self::BestEffort => "best-effort",
             Self::Off => "off",
         }
+    }
+
+    /// Returns the parts without which commands are refused. `Attributes` is never among them:
+    /// containers rarely allow it, and a worker can repair its blocks if a command changes their
+    /// attributes.
+    #[must_use]
+    pub const fn required_parts(self) -> &'static [SandboxPart] {
+        use SandboxPart::{Calls, Files, Signals, User};
+        match self {
+            Self::Require => &[Files, Calls, Signals, User],
+            Self::Basic => &[Files, Calls],
+            Self::BestEffort | Self::Off => &[],
+        }
+    }
+
+    /// Returns the first required part that a worker with these labels lacks, with the reason.
+    #[must_use]
+    pub fn lacking_part(self, labels: &BTreeMap<String, String>) -> Option<&str> {
+        let required = self.required_parts();
+        labels
+            .get(SANDBOX_MISSING_LABEL)?
+            .split(MISSING_SEPARATOR)
+            .find(|missing| required.iter().any(|part| missing.starts_with(part.word())))
     }
 }
 
@@ -41,10 +67,10 @@ impl FromStr for SandboxMode {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let all = [Self::Require, Self::BestEffort, Self::Off];
+        let all = [Self::Require, Self::Basic, Self::BestEffort, Self::Off];
         all.into_iter()
             .find(|mode| mode.word() == text)
-            .ok_or_else(|| format!("`{text}` is not one of require, best-effort, off"))
+            .ok_or_else(|| format!("`{text}` is not one of require, basic, best-effort, off"))
     }
 }
 
@@ -142,20 +168,14 @@ pub fn refuses_network(labels: &BTreeMap<String, String>) -> bool {
 /// Separates the parts in [`SANDBOX_MISSING_LABEL`].
 pub const MISSING_SEPARATOR: &str = "; ";
 
-/// Returns true if a worker with these labels refuses every command, because its owner requires a
-/// sandbox that its machine lacks.
+/// Returns true if a worker with these labels refuses commands, because its machine lacks a part of
+/// the sandbox that it requires. It may still run those of admins.
 #[must_use]
 pub fn refuses_commands(labels: &BTreeMap<String, String>) -> bool {
-    let mode = labels.get(SANDBOX_LABEL).map(String::as_str);
-    let missing = labels.get(SANDBOX_MISSING_LABEL);
-    let is_required = |missing: &str| {
-        // The part's name is followed by the reason why it is missing.
-        let word = missing.split(' ').next();
-        let mut required = SandboxPart::ALL.iter().filter(|part| part.is_required());
-        required.any(|part| Some(part.word()) == word)
-    };
-    mode == Some(SandboxMode::Require.word())
-        && missing.is_some_and(|all| all.split(MISSING_SEPARATOR).any(is_required))
+    labels
+        .get(SANDBOX_LABEL)
+        .and_then(|mode| mode.parse::<SandboxMode>().ok())
+        .is_some_and(|mode| mode.lacking_part(labels).is_some())
 }
 
 /// What commands may do on a worker.
@@ -170,6 +190,9 @@ pub struct CommandRules {
     /// Files and directories that they may read, in addition to system files and the job's own
     /// files.
     pub reads: Vec<PathBuf>,
+    /// If set, a job may not have the worker's other files. Naming a program outside these paths
+    /// then opens only what every user of the machine can read.
+    pub open_files: Option<OpenFiles>,
     /// The worker's own directory. Commands can't access it, except for the files they are given.
     pub closed: Option<PathBuf>,
     /// Memory limit in bytes for all processes of one command; `None` for no limit.
@@ -185,6 +208,7 @@ pub static DEFAULT_RULES: CommandRules = CommandRules {
     network: false,
     sockets: false,
     reads: Vec::new(),
+    open_files: None,
     closed: None,
     memory_bytes: None,
     groups: None,
@@ -226,17 +250,6 @@ impl SandboxPart {
             Self::Attributes => "attributes",
         }
     }
-
-    /// Returns true if [`SandboxMode::Require`] refuses commands without this part. `Attributes` is
-    /// optional: containers rarely allow it, and a worker can repair its blocks if a command
-    /// changes their attributes.
-    #[must_use]
-    pub const fn is_required(self) -> bool {
-        match self {
-            Self::Files | Self::Calls | Self::Signals | Self::User => true,
-            Self::Attributes => false,
-        }
-    }
 }
 
 /// A part that a machine lacks, and why.
@@ -257,6 +270,7 @@ mod tests {
     fn modes_are_read_as_they_are_shown() {
         for mode in [
             SandboxMode::Require,
+            SandboxMode::Basic,
             SandboxMode::BestEffort,
             SandboxMode::Off,
         ] {
@@ -285,6 +299,8 @@ mod tests {
         let both = [SandboxPart::Attributes, SandboxPart::User];
         assert!(refuses(SandboxMode::Require, &both));
         assert!(!refuses(SandboxMode::BestEffort, &both));
+        assert!(!refuses(SandboxMode::Basic, &both));
+        assert!(refuses(SandboxMode::Basic, &[SandboxPart::Files]));
         assert!(!refuses(SandboxMode::Require, &both[..1]));
         assert!(!refuses_commands(&BTreeMap::new()));
     }

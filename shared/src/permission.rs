@@ -15,15 +15,45 @@ use crate::job::{InputPattern, JobSpec, OutputLocation, StepKind, StepSpec, is_i
 use crate::networks::{NETWORKS_LABEL, Networks};
 use crate::notify::Notify;
 use crate::secrets;
-use crate::settings::KEEPS_CREDENTIALS_LABEL;
+use crate::settings::{ADMIN_COMMANDS_LABEL, ADMIN_FILES_LABEL, KEEPS_CREDENTIALS_LABEL};
 
 /// A worker's labels.
 pub type Labels = BTreeMap<String, String>;
 
+/// A worker's settings, as they apply to one job.
+#[derive(Debug, Clone, Copy)]
+pub struct WorkerSettings<'a> {
+    /// The worker's labels.
+    pub labels: &'a Labels,
+    /// True if the job belongs to an admin, for whom a worker may have wider defaults.
+    pub is_for_admin: bool,
+}
+
+impl WorkerSettings<'_> {
+    /// Returns the files that the job may read and write by path.
+    #[must_use]
+    pub fn open_files(self) -> OpenFiles {
+        OpenFiles::from_label(self.files_label())
+    }
+
+    /// Returns `None` if the job may use all files.
+    fn files_label(&self) -> Option<&str> {
+        if self.is_for_admin && self.labels.contains_key(ADMIN_FILES_LABEL) {
+            return None;
+        }
+        self.labels.get(OPEN_FILES_LABEL).map(String::as_str)
+    }
+
+    fn refuses_commands(self) -> bool {
+        let is_exempt = self.is_for_admin && self.labels.contains_key(ADMIN_COMMANDS_LABEL);
+        !is_exempt && refuses_commands(self.labels)
+    }
+}
+
 /// One thing that a worker must permit.
 pub struct Rule {
     /// Returns true if the worker permits it, or the task does not need it.
-    pub holds: fn(&Labels, &JobSpec, TaskId) -> bool,
+    pub holds: fn(WorkerSettings<'_>, &JobSpec, TaskId) -> bool,
     /// What the workers do for which it holds.
     pub ability: &'static str,
     /// Why a worker is left out.
@@ -64,8 +94,8 @@ pub const RULES: [Rule; 8] = [
     },
     Rule {
         holds: confines,
-        ability: "can confine its command (--sandbox require)",
-        refusal: "it cannot confine the job's commands (--sandbox require)",
+        ability: "can confine its command (--sandbox)",
+        refusal: "it cannot confine the job's commands (--sandbox best-effort runs them anyway)",
     },
     Rule {
         holds: gives_network,
@@ -76,19 +106,20 @@ pub const RULES: [Rule; 8] = [
 
 /// Returns why the worker's settings forbid the task, if they do.
 #[must_use]
-pub fn refusal(labels: &Labels, spec: &JobSpec, task: TaskId) -> Option<&'static str> {
-    let broken = RULES.iter().find(|rule| !(rule.holds)(labels, spec, task));
+pub fn refusal(worker: WorkerSettings<'_>, spec: &JobSpec, task: TaskId) -> Option<&'static str> {
+    let broken = RULES.iter().find(|rule| !(rule.holds)(worker, spec, task));
     broken.map(|rule| rule.refusal)
 }
 
-fn has_tables(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
-    Features::from_labels(labels).has_tables()
+fn has_tables(worker: WorkerSettings<'_>, spec: &JobSpec, task: TaskId) -> bool {
+    Features::from_labels(worker.labels).has_tables()
         || !deciding_step(spec, task).is_some_and(needs_tables)
 }
 
 /// Returns false if the task's step has a setting that the worker has not announced.
-fn knows_settings(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
-    deciding_step(spec, task).is_none_or(|step| Features::from_labels(labels).knows_settings(step))
+fn knows_settings(worker: WorkerSettings<'_>, spec: &JobSpec, task: TaskId) -> bool {
+    deciding_step(spec, task)
+        .is_none_or(|step| Features::from_labels(worker.labels).knows_settings(step))
 }
 
 /// Returns the step whose settings a task must understand.
@@ -108,7 +139,7 @@ fn deciding_step(spec: &JobSpec, task: TaskId) -> Option<&StepSpec> {
 }
 
 /// Returns true if the worker runs the task's program, and builds its environment.
-fn runs_program(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
+fn runs_program(worker: WorkerSettings<'_>, spec: &JobSpec, task: TaskId) -> bool {
     let program = match task.kind {
         TaskKind::Notify => match spec.notify {
             Some(Notify::Command { .. }) => Some(COMMAND_PROGRAM),
@@ -117,19 +148,19 @@ fn runs_program(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
         TaskKind::Commit => None,
         TaskKind::Plan | TaskKind::Map | TaskKind::Reduce | TaskKind::Close => {
             let step = spec.steps.get(usize::from(task.round.step));
-            if step.is_some_and(|step| refuses_environment(labels, step)) {
+            if step.is_some_and(|step| refuses_environment(worker.labels, step)) {
                 return false;
             }
             step.map(|step| step.program.as_str())
         }
     };
-    program.is_none_or(|program| may_run(labels, program))
+    program.is_none_or(|program| may_run(worker.labels, program))
 }
 
 /// Returns false if the task runs a command and the worker refuses commands because it cannot
 /// sandbox them. Such a worker could run WebAssembly modules, but this check counts them as
 /// commands.
-fn confines(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
+fn confines(worker: WorkerSettings<'_>, spec: &JobSpec, task: TaskId) -> bool {
     let runs_command = match task.kind {
         TaskKind::Map | TaskKind::Reduce => {
             let step = spec.steps.get(usize::from(task.round.step));
@@ -138,13 +169,13 @@ fn confines(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
         TaskKind::Notify => matches!(spec.notify, Some(Notify::Command { .. })),
         TaskKind::Plan | TaskKind::Close | TaskKind::Commit => false,
     };
-    !runs_command || !refuses_commands(labels)
+    !runs_command || !worker.refuses_commands()
 }
 
 /// Returns false if the task's command needs a network and the worker provides none. Older workers
 /// do not report this, so they may refuse the task.
-fn gives_network(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
-    let setting = |label: &str| labels.get(label).map(String::as_str);
+fn gives_network(worker: WorkerSettings<'_>, spec: &JobSpec, task: TaskId) -> bool {
+    let setting = |label: &str| worker.labels.get(label).map(String::as_str);
     let is_needed = match task.kind {
         TaskKind::Map | TaskKind::Reduce => {
             let step = spec.steps.get(usize::from(task.round.step));
@@ -157,14 +188,14 @@ fn gives_network(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
         }
         TaskKind::Plan | TaskKind::Close | TaskKind::Commit => false,
     };
-    !is_needed || !refuses_network(labels)
+    !is_needed || !refuses_network(worker.labels)
 }
 
 /// Returns true if the worker opens the files that the job names. Links are not followed here,
 /// because only the worker can see them. So the worker may still refuse a file that passes this
 /// check.
-fn opens_files(labels: &Labels, spec: &JobSpec, _: TaskId) -> bool {
-    let Some(label) = labels.get(OPEN_FILES_LABEL) else {
+fn opens_files(worker: WorkerSettings<'_>, spec: &JobSpec, _: TaskId) -> bool {
+    let Some(label) = worker.files_label() else {
         return true;
     };
     let open = OpenFiles::from_label(Some(label));
@@ -179,8 +210,8 @@ fn opens_files(labels: &Labels, spec: &JobSpec, _: TaskId) -> bool {
 
 /// Returns true if the worker lets jobs reach the URLs that the task needs. Names of hosts are not
 /// looked up here, so the worker may still refuse a URL that passes this check.
-fn reaches_urls(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
-    let Some(label) = labels.get(NETWORKS_LABEL) else {
+fn reaches_urls(worker: WorkerSettings<'_>, spec: &JobSpec, task: TaskId) -> bool {
+    let Some(label) = worker.labels.get(NETWORKS_LABEL) else {
         return true;
     };
     let open = Networks::from_label(Some(label));
@@ -201,8 +232,8 @@ fn reaches_urls(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
 
 /// Returns false if the job needs the worker's own credentials, and the worker keeps them. Only
 /// workers know what a secret opens, so a job that names one passes.
-fn shares_credentials(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
-    if !labels.contains_key(KEEPS_CREDENTIALS_LABEL)
+fn shares_credentials(worker: WorkerSettings<'_>, spec: &JobSpec, task: TaskId) -> bool {
+    if !worker.labels.contains_key(KEEPS_CREDENTIALS_LABEL)
         || task.kind == TaskKind::Notify
         || secrets::are_named(spec)
     {
@@ -220,6 +251,38 @@ fn is_file(input: &InputPattern) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn for_client(labels: &Labels) -> WorkerSettings<'_> {
+        WorkerSettings {
+            labels,
+            is_for_admin: false,
+        }
+    }
+
+    #[test]
+    fn wider_defaults_of_a_worker_apply_only_to_admins() {
+        let mut labels = Labels::from(
+            [
+                (OPEN_FILES_LABEL, ""),
+                (SANDBOX_LABEL, "basic"),
+                (crate::commands::SANDBOX_MISSING_LABEL, "files (why)"),
+            ]
+            .map(|(label, value)| (label.to_owned(), value.to_owned())),
+        );
+        let rights = |labels: &Labels, is_for_admin| {
+            let worker = WorkerSettings {
+                labels,
+                is_for_admin,
+            };
+            [worker.open_files().are_all(), !worker.refuses_commands()]
+        };
+        assert_eq!(rights(&labels, true), [false; 2]);
+        for label in [ADMIN_FILES_LABEL, ADMIN_COMMANDS_LABEL] {
+            labels.insert(label.to_owned(), "on".to_owned());
+        }
+        assert_eq!(rights(&labels, true), [true; 2]);
+        assert_eq!(rights(&labels, false), [false; 2]);
+    }
 
     #[test]
     fn worker_without_tables_is_left_out_only_of_steps_that_need_them() {
@@ -248,9 +311,9 @@ mod tests {
                 vec![step],
                 OutputLocation::Dataset { name: None },
             );
-            assert_eq!(refusal(&full, &spec, task), None, "{program}");
+            assert_eq!(refusal(for_client(&full), &spec, task), None, "{program}");
             assert_eq!(
-                refusal(&lite, &spec, task).is_none(),
+                refusal(for_client(&lite), &spec, task).is_none(),
                 is_for_lite,
                 "{program}"
             );
@@ -272,15 +335,19 @@ mod tests {
 
         let steps = vec![StepSpec::once("grep", 1)];
         let mut spec = JobSpec::new(Vec::new(), steps, OutputLocation::Dataset { name: None });
-        assert_eq!(refusal(&keeping, &spec, task), None);
+        assert_eq!(refusal(for_client(&keeping), &spec, task), None);
 
         let url = "s3://lake/out".to_owned();
         spec.output = OutputLocation::Objects { url };
-        assert_eq!(refusal(&sharing, &spec, task), None);
-        assert!(refusal(&keeping, &spec, task).unwrap().contains("--secret"));
+        assert_eq!(refusal(for_client(&sharing), &spec, task), None);
+        assert!(
+            refusal(for_client(&keeping), &spec, task)
+                .unwrap()
+                .contains("--secret")
+        );
 
         secrets::add(&mut spec, &["lake".to_owned()]);
-        assert_eq!(refusal(&keeping, &spec, task), None);
+        assert_eq!(refusal(for_client(&keeping), &spec, task), None);
     }
 
     #[test]

@@ -22,6 +22,11 @@ pub const COMMAND_MEMORY_LABEL: &str = "setting.command-memory";
 pub const COMMAND_READS_LABEL: &str = "setting.command-reads";
 /// [`ON`] if jobs may not use the worker's own credentials. Missing if they may.
 pub const KEEPS_CREDENTIALS_LABEL: &str = "setting.keeps-credentials";
+/// [`ON`] if the jobs of admins may use all files, and not only those that the worker lists.
+pub const ADMIN_FILES_LABEL: &str = "setting.admin-files";
+/// [`ON`] if the worker refuses commands for a missing part of the sandbox, but runs those of
+/// admins.
+pub const ADMIN_COMMANDS_LABEL: &str = "setting.admin-commands";
 /// The ids of the worker's user and groups, as `UID:GID:GID...`. Missing up to release 0.5.0.
 pub const USER_LABEL: &str = "setting.user";
 

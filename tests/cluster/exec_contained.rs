@@ -14,11 +14,10 @@ use rustix::process::geteuid;
 use crate::datasets::block_files;
 use crate::exec_hostile::{assert_fails, marked};
 use crate::harness::{Cluster, Extras, Shape, describe, output_bytes, parse};
+use crate::other_users::NOBODY;
 
 /// Where distributions install programs: directories that every user may enter.
 const SYSTEM_PATH: &str = "/usr/local/bin:/usr/bin:/bin";
-/// A user that owns no files and exists on every system.
-const NOBODY: u32 = 65_534;
 /// Time limit for a worker's next job. On an idle machine it is far shorter, but tests run in
 /// parallel.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
@@ -206,7 +205,7 @@ fn assert_contains_all(cluster: &Cluster, name: &str) {
 /// What the first worker reports as missing for its sandbox.
 fn missing(cluster: &Cluster) -> String {
     let shown = parse(&cluster.vivat(&["node", "show", "worker-1", "-o", "json"]));
-    assert_eq!(shown["sandbox"]["mode"], "best-effort", "{shown}");
+    assert_eq!(shown["sandbox"]["mode"], "basic", "{shown}");
     shown["sandbox"]["missing"].to_string()
 }
 

@@ -9,6 +9,7 @@ use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, apply_filter};
 use crate::each::write;
 use crate::each_cluster::{run, start};
 use crate::harness::{command_of, describe, output_bytes, parse};
+use crate::other_users::{GUEST, add_guest, join_party};
 
 /// Since Linux 5.1, new calls have the same numbers on all processors, from 424.
 const AFTER_4_18: Range<i64> = 424..512;
@@ -66,6 +67,33 @@ fn linux_4_18_runs_jobs() {
 #[test]
 fn linux_5_14_without_landlock_runs_jobs() {
     without(AFTER_5_14, jobs_run_and_the_sandbox_says_what_it_lacks);
+}
+
+#[test]
+fn without_landlock_other_peoples_commands_run_only_if_the_owner_chose_that() {
+    without(AFTER_5_14, || {
+        let mut cluster = start(1, 1, &[]);
+        add_guest(&cluster);
+        write(cluster.dir(), "in.txt", "a\n");
+        let each = "each -q in.txt -- cat";
+        let of_guest = format!("{GUEST} {each}");
+        assert_eq!(run(&cluster, each, 0).stdout, b"a\n");
+        let refused = describe(&run(&cluster, &of_guest, 6));
+        assert!(refused.contains("--sandbox best-effort"), "{refused}");
+        run(&cluster, &format!("{GUEST} run word-count in.txt"), 0);
+
+        // The leader prefers a worker that runs them. A party's default is no obstacle to that.
+        let attic = join_party(&cluster, "attic", &["--sandbox=best-effort"]);
+        assert_eq!(run(&cluster, &of_guest, 0).stdout, b"a\n");
+
+        // For whoever lends a machine to a party, its admins are other people, too.
+        drop(attic);
+        cluster.kill_worker(0);
+        let _cellar = join_party(&cluster, "cellar", &[]);
+        cluster.await_status("one worker", |status| status.workers_live() == 1);
+        let refused = describe(&run(&cluster, each, 6));
+        assert!(refused.contains("--sandbox best-effort"), "{refused}");
+    });
 }
 
 /// Before 5.8, `statx` does not tell a mount point. A filter can only take the whole call away.

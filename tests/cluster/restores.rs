@@ -1,10 +1,15 @@
-//! Jobs that commit after a backup, which is then restored (S21).
+//! Jobs that commit after a backup, which is then restored (S21), and members that are revoked
+//! after it.
 
 use std::fs;
 
 use vivat_testkit::moto::{Moto, create_bucket};
 
-use crate::harness::{Cluster, Extras, Shape, command, describe, output_of};
+use crate::each::write;
+use crate::each_cluster::run;
+use crate::faults::await_true;
+use crate::harness::{Cluster, Extras, Shape, command, describe, output_of, parse};
+use crate::other_users::{GUEST, add_guest};
 
 const BACKUP: &str = "state.vivat";
 
@@ -209,4 +214,87 @@ fn job_of_a_backup_leaves_the_objects_that_it_has_published() {
     cluster.await_success(&id);
 
     assert_eq!(stdout(&cluster, &format!("job output {id}")), "old\t1\n");
+}
+
+#[test]
+fn what_was_revoked_after_a_backup_stays_revoked_until_an_admin_allows_it() {
+    let mut cluster = Cluster::start(Shape {
+        workers: 1,
+        ..Shape::ONE_MASTER
+    });
+    let text = |cluster: &Cluster, line: &str| {
+        let printed = run(cluster, line, 0).stdout;
+        String::from_utf8_lossy(&printed).trim().to_owned()
+    };
+    add_guest(&cluster);
+    for name in ["ann", "thief"] {
+        write(cluster.dir(), &format!("{name}/config.toml"), "");
+    }
+    let token = text(&cluster, "cluster token create --role client --id thief");
+    let lost = text(&cluster, "cluster token create --role client --id ann");
+    run(
+        &cluster,
+        &format!("--config ann/config.toml cluster join --as ann {lost}"),
+        0,
+    );
+    run(&cluster, &format!("cluster snapshot save {BACKUP}"), 0);
+
+    let tokens = parse(&run(&cluster, "cluster token list -o json", 0));
+    run(
+        &cluster,
+        &format!(
+            "cluster token revoke {}",
+            tokens[0]["token_id"].as_str().unwrap()
+        ),
+        0,
+    );
+    let members = parse(&run(&cluster, "cluster identity list -o json", 0));
+    let ann = members
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|member| member["member"] == "client/ann")
+        .unwrap();
+    let key = ann["keys"][0]["key"].as_str().unwrap();
+    run(
+        &cluster,
+        &format!("cluster identity revoke client/ann --key {key}"),
+        0,
+    );
+    run(&cluster, "cluster identity revoke client/guest", 0);
+    let await_list = |cluster: &mut Cluster, counts: &str, times: usize| {
+        await_true("the worker has the list", || {
+            cluster.worker(0).log().matches(counts).count() >= times
+        });
+    };
+    await_list(&mut cluster, "saved revoked identities members=1 keys=1", 1);
+
+    let calls = [
+        format!("{GUEST} job list"),
+        "--identity ann/ann.pem job list".to_owned(),
+        format!("--config thief/config.toml cluster join {token}"),
+    ];
+    // The second restore of the same backup must learn what the first has learned.
+    for restores in 1..=2 {
+        cluster.kill_worker(0);
+        restore(&mut cluster);
+        cluster.restart_worker(0);
+        cluster.await_status("the worker", |status| status.workers_live() == 1);
+        for call in &calls {
+            let refused = describe(&run(&cluster, call, 6));
+            assert!(refused.contains("revoked"), "{refused}");
+        }
+        await_list(
+            &mut cluster,
+            "saved revoked identities members=1 keys=1",
+            1 + restores,
+        );
+    }
+
+    // The worker's list is from after the restore, so it undoes nothing.
+    cluster.kill_worker(0);
+    run(&cluster, "cluster identity allow client/guest", 0);
+    cluster.restart_worker(0);
+    await_list(&mut cluster, "saved revoked identities members=0 keys=1", 1);
+    run(&cluster, &calls[0], 0);
 }

@@ -6,15 +6,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use vivat_engine::SegmentCompression;
-use vivat_exec::PARTS_FOR_SECRETS;
 use vivat_files::rules::Rules;
 use vivat_files::secrets::{OwnCredentials, SecretPaths, Secrets};
 use vivat_ground::{Environment, Listener};
 use vivat_programs::ProgramEntry;
-use vivat_shared::commands::{
-    COMMAND_PROGRAM, CommandRules, EACH_PROGRAM, MISSING_SEPARATOR, SANDBOX_MISSING_LABEL,
-    SandboxMode,
-};
+use vivat_shared::commands::{COMMAND_PROGRAM, CommandRules, EACH_PROGRAM, SandboxMode};
 use vivat_shared::files::OpenFiles;
 use vivat_shared::networks::Networks;
 use vivat_shared::resources::{CORES, Device, Gpu, MEMORY, Resources};
@@ -41,6 +37,15 @@ pub enum Listen {
     Bound(TcpListener),
     /// A listener on a network other than the machine's, for simulations.
     Other(Listener),
+}
+
+/// What a worker allows only to the jobs of admins.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct AdminRights {
+    /// They may use all files of the worker's user.
+    pub all_files: bool,
+    /// Their commands run whatever the sandbox lacks.
+    pub best_effort_sandbox: bool,
 }
 
 /// Settings of one worker.
@@ -100,6 +105,8 @@ pub struct WorkerConfig {
     pub environments: Option<PathBuf>,
     /// Files that jobs may read and write by path. The worker's own directory is never among them.
     pub files: OpenFiles,
+    /// What the jobs of admins may do beyond `files` and `commands`.
+    pub admin_rights: AdminRights,
     /// Networks that URLs of jobs may lead to. Addresses where cloud machines get their credentials
     /// are always closed.
     pub networks: Networks,
@@ -107,6 +114,9 @@ pub struct WorkerConfig {
     pub secrets: Secrets,
     /// Whether jobs may use the worker's own credentials for object stores.
     pub own_credentials: OwnCredentials,
+    /// True if `own_credentials` is only a default. The worker's owner may then choose a sandbox
+    /// that cannot keep them from commands.
+    pub is_credentials_default: bool,
     /// For fault tests: kills the process after this many attempts.
     pub fail_after: Option<u32>,
     /// Imitates a busy machine. With this probability (0 to 1) an attempt starts three seconds
@@ -153,13 +163,36 @@ impl WorkerConfig {
         all
     }
 
-    /// Returns which programs the worker runs and what commands may do.
-    pub(crate) fn rules(&self) -> Rules {
-        let programs = self.programs.clone();
-        let files = self.files.clone();
+    /// Returns what the jobs of admins may do.
+    pub(crate) fn admin_rules(&self) -> Rules {
+        let mut commands = self.commands.clone();
+        if self.admin_rights.best_effort_sandbox {
+            commands.sandbox = SandboxMode::BestEffort;
+        }
+        if self.admin_rights.all_files {
+            self.rules(commands, OpenFiles::all())
+        } else {
+            self.rules(commands, self.files.clone())
+        }
+    }
+
+    /// Returns what the jobs of other clients may do. Without identities there are no others.
+    pub(crate) fn client_rules(&self) -> Rules {
+        let mut commands = self.commands.clone();
+        if self.environment.transport.keyring().is_some() {
+            commands.open_files = Some(self.files.clone());
+        }
+        self.rules(commands, self.files.clone())
+    }
+
+    fn rules(&self, mut commands: CommandRules, files: OpenFiles) -> Rules {
+        // The start has checked these parts, but one may still fail for a single command.
+        if commands.sandbox == SandboxMode::BestEffort && self.flag_for_secrets().is_some() {
+            commands.sandbox = SandboxMode::Basic;
+        }
         let mut rules = Rules::new(
-            self.commands.clone(),
-            programs,
+            commands,
+            self.programs.clone(),
             files,
             &self.dir,
             command_memory_bytes(self.slots),
@@ -169,12 +202,20 @@ impl WorkerConfig {
         rules
     }
 
+    /// Returns the flag with which the worker's owner has asked it to keep credentials from jobs.
+    #[must_use]
+    pub fn flag_for_secrets(&self) -> Option<&'static str> {
+        if self.secrets.folder().is_some() {
+            return Some("--secrets");
+        }
+        let is_asked = self.own_credentials == OwnCredentials::Keep && !self.is_credentials_default;
+        is_asked.then_some("--own-credentials keep")
+    }
+
     /// Returns an error if commands could read what the worker must keep from jobs.
     pub(crate) fn check_secrets(&self) -> Result<(), StartError> {
-        let setting = match (self.secrets.folder(), self.own_credentials) {
-            (Some(_), _) => "--secrets",
-            (None, OwnCredentials::Keep) => "--own-credentials keep",
-            (None, OwnCredentials::Share) => return Ok(()),
+        let Some(setting) = self.flag_for_secrets() else {
+            return Ok(());
         };
         let folder = self
             .secrets
@@ -205,17 +246,13 @@ impl WorkerConfig {
                 .any(|name| name == COMMAND_PROGRAM || name == EACH_PROGRAM);
         match self.commands.sandbox {
             SandboxMode::Off if runs_commands => Some("--sandbox is off".to_owned()),
-            SandboxMode::BestEffort if runs_commands => self
-                .labels
-                .get(SANDBOX_MISSING_LABEL)?
-                .split(MISSING_SEPARATOR)
-                .find(|missing| {
-                    PARTS_FOR_SECRETS
-                        .iter()
-                        .any(|part| missing.starts_with(part.word()))
-                })
+            SandboxMode::BestEffort if runs_commands => SandboxMode::Basic
+                .lacking_part(&self.labels)
                 .map(|missing| format!("the sandbox lacks {missing}")),
-            SandboxMode::Off | SandboxMode::BestEffort | SandboxMode::Require => None,
+            SandboxMode::Off
+            | SandboxMode::BestEffort
+            | SandboxMode::Basic
+            | SandboxMode::Require => None,
         }
     }
 
@@ -246,9 +283,11 @@ impl WorkerConfig {
             gpus: Vec::new(),
             environments: None,
             files: OpenFiles::all(),
+            admin_rights: AdminRights::default(),
             networks: Networks::default(),
             secrets: Secrets::default(),
             own_credentials: OwnCredentials::default(),
+            is_credentials_default: false,
             fail_after: None,
             load_probability: 0.0,
             hours: None,
@@ -271,6 +310,8 @@ pub fn command_memory_bytes(commands: u32) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use vivat_shared::commands::SANDBOX_MISSING_LABEL;
+
     use super::*;
 
     #[test]
@@ -301,7 +342,7 @@ mod tests {
     fn commands_have_a_share_of_the_memory_and_no_more() {
         let mut config = WorkerConfig::new("worker".into(), Vec::new());
         config.slots = 2;
-        let one = config.rules().commands.memory_bytes.unwrap();
+        let one = config.client_rules().commands.memory_bytes.unwrap();
         assert!(one > 0 && one * 2 < usable_memory_bytes(), "{one}");
     }
 }

@@ -49,7 +49,7 @@ mod worker;
 pub use self::config::command_memory_bytes;
 pub use self::system::{is_memory_limited, usable_memory_bytes};
 pub use config::{
-    BLOCK_REPORT_INTERVAL_DEFAULT, Listen, SCRUB_BYTES_PER_SECOND_DEFAULT,
+    AdminRights, BLOCK_REPORT_INTERVAL_DEFAULT, Listen, SCRUB_BYTES_PER_SECOND_DEFAULT,
     SLOT_MEMORY_BYTES_DEFAULT, WorkerConfig,
 };
 pub use departure::{Departure, DepartureEnd};

@@ -94,7 +94,9 @@ impl Worker {
     pub fn start(mut config: WorkerConfig) -> Result<WorkerHandle, StartError> {
         config.environment.transport = config.environment.transport.among_own_user();
         let (limits, attempts) = (limits(&mut config)?, attempts(&mut config));
-        let (runtime, rules) = (Handle::current(), Arc::new(config.rules()));
+        let runtime = Handle::current();
+        let client_rules = Arc::new(config.client_rules());
+        let admin_rules = Arc::new(config.admin_rules());
         let dir = open_dir(&config)?;
         let (blocks, scrub) = open_blocks(&config, &dir, &runtime)?;
         let transport = &config.environment.transport;
@@ -113,7 +115,8 @@ impl Worker {
             fetch,
         ));
         let services = Arc::new(Services::new(ServicesConfig {
-            rules,
+            client_rules,
+            admin_rules,
             attempts: attempts.clone(),
             dir: dir.clone(),
             leader: leader.clone(),
@@ -141,7 +144,7 @@ impl Worker {
         let threads = start_slots(&slots, &config.environment, config.pace, &tasks)?;
         let (registered, watched) = watch::channel(None);
         let (leaving, watched_leaving) = watch::channel(None);
-        let shut_out = ShutOut::default();
+        let shut_out = ShutOut::load(&dir);
         if let Some(address) = config.metrics {
             let facts = Facts {
                 slots: config.slots,

@@ -41,7 +41,13 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
         let transfer = Transfer::choose(client, &draft, &files, Attendance::Waits).await?;
         uploads = transfer == Transfer::Everything;
     }
-    let workers = candidates(&nodes, spec.clone(), !files.is_empty() && !uploads);
+    let is_for_admin = client.as_ref().is_none_or(|client| client.is_admin());
+    let workers = candidates(
+        &nodes,
+        spec.clone(),
+        !files.is_empty() && !uploads,
+        is_for_admin,
+    );
     let slots = workers.iter().filter(|it| it.fits).map(|it| it.slots).sum();
     let client = client.as_ref();
     let map_slots = client.map_or(embedded::slots(), |_| slots);

@@ -21,7 +21,12 @@ pub struct Candidate {
 }
 
 /// Checks each worker. `reads_here` is true if workers would open files of this machine.
-pub fn candidates(nodes: &[NodeView], mut spec: JobSpec, reads_here: bool) -> Vec<Candidate> {
+pub fn candidates(
+    nodes: &[NodeView],
+    mut spec: JobSpec,
+    reads_here: bool,
+    is_for_admin: bool,
+) -> Vec<Candidate> {
     if !reads_here {
         // Local files become datasets, which every worker can read.
         spec.inputs
@@ -36,7 +41,11 @@ pub fn candidates(nodes: &[NodeView], mut spec: JobSpec, reads_here: bool) -> Ve
     }
     let names = worker_names::from_nodes(nodes);
     let candidate = |node: &NodeView| {
-        let reason = refusal(node, &spec, reads_here);
+        let settings = permission::WorkerSettings {
+            labels: &node.worker.labels,
+            is_for_admin,
+        };
+        let reason = refusal(node, settings, &spec, reads_here);
         Candidate {
             worker: NamedWorker::new(node.worker.worker_id, &names),
             slots: node.worker.slots,
@@ -48,7 +57,12 @@ pub fn candidates(nodes: &[NodeView], mut spec: JobSpec, reads_here: bool) -> Ve
 }
 
 /// Returns why the worker can run none of the job's steps.
-fn refusal(node: &NodeView, spec: &JobSpec, reads_here: bool) -> Option<&'static str> {
+fn refusal(
+    node: &NodeView,
+    settings: permission::WorkerSettings<'_>,
+    spec: &JobSpec,
+    reads_here: bool,
+) -> Option<&'static str> {
     if node.worker.state != WorkerState::Live {
         return Some(node.worker.state.word());
     }
@@ -69,7 +83,7 @@ fn refusal(node: &NodeView, spec: &JobSpec, reads_here: bool) -> Option<&'static
             index: 0,
         };
         let lacks = !Resources::from_labels(labels).covers(&Resources::for_task(spec, task));
-        permission::refusal(labels, spec, task)
+        permission::refusal(settings, spec, task)
             .or(lacks.then_some("it lacks what the tasks need (--resources)"))
     });
     refusals.collect::<Option<Vec<_>>>()?.first().copied()

@@ -120,7 +120,13 @@ async fn note_notify(app: &App, client: &LeaderClient, job: &JobSpec) {
     nodes.retain(|node| node.worker.state.is_connected());
     let refusals: Option<Vec<&str>> = nodes
         .iter()
-        .map(|node| permission::refusal(&node.worker.labels, job, task))
+        .map(|node| {
+            let settings = permission::WorkerSettings {
+                labels: &node.worker.labels,
+                is_for_admin: client.is_admin(),
+            };
+            permission::refusal(settings, job, task)
+        })
         .collect();
     if let Some([refusal, ..]) = refusals.as_deref() {
         let text =

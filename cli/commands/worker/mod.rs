@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use vivat_client::host::host_name;
 use vivat_client::{ClientOptions, FallbackCondition, LeaderClient};
-use vivat_files::secrets::Secrets;
+use vivat_files::secrets::{OwnCredentials, Secrets};
 use vivat_identity::files::{self, IDENTITY_FILE};
 use vivat_identity::{Credential, Fingerprint};
 use vivat_shared::files::{OPEN_FILES_LABEL, OpenFiles};
 use vivat_shared::identity::Role;
 use vivat_shared::networks::{NETWORKS_LABEL, Networks};
+use vivat_shared::settings::{ADMIN_FILES_LABEL, ON};
 use vivat_shared::shown::with_sources;
 use vivat_view::failure::{Failure, exit};
 use vivat_view::quantity::{ByteSize, TimeSpan};
@@ -317,18 +318,9 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
         config.advertise_host = Some(own.to_string());
     }
     config.labels = labels;
-    // Only this machine can reach a worker that listens on loopback.
-    config.files = match args.files {
-        Some(paths) => open_files(paths)?,
-        None if listen.ip().is_loopback() => OpenFiles::all(),
-        None => OpenFiles::these(Vec::new()),
-    };
-    if !config.files.are_all() {
-        let label = (OPEN_FILES_LABEL.to_owned(), config.files.to_string());
-        config.labels.extend([label]);
-    }
+    set_files(&mut config, args.files, listen)?;
     set_networks(&mut config, args.url_networks, in_party);
-    set_credentials(&mut config, args.credentials)?;
+    set_credentials(&mut config, args.credentials, in_party)?;
     sandbox::set(&mut config, args.commands).await?;
     config.hours = args.hours;
     config.bandwidth_bytes_per_second = args.bandwidth.map(|bytes| bytes.0);
@@ -340,8 +332,46 @@ async fn config(app: &App, args: WorkerArgs) -> Result<WorkerConfig, Failure> {
     Ok(config)
 }
 
-fn set_credentials(config: &mut WorkerConfig, args: SecretsArgs) -> Result<(), Failure> {
-    config.own_credentials = args.own_credentials.unwrap_or_default();
+/// Sets the files that jobs may use by path. A worker on loopback is on the machine of its masters,
+/// so by default it trusts whoever runs them: its own user, or with identities the admins.
+fn set_files(
+    config: &mut WorkerConfig,
+    typed: Option<Vec<PathBuf>>,
+    listen: SocketAddr,
+) -> Result<(), Failure> {
+    let trusts_admins = typed.is_none() && listen.ip().is_loopback();
+    if trusts_admins && config.environment.transport.keyring().is_none() {
+        config.files = OpenFiles::all();
+        return Ok(());
+    }
+
+    config.files = open_files(typed.unwrap_or_default())?;
+    if !config.files.are_all() {
+        let label = (OPEN_FILES_LABEL.to_owned(), config.files.to_string());
+        config.labels.extend([label]);
+    }
+    if trusts_admins {
+        config.admin_rights.all_files = true;
+        config
+            .labels
+            .insert(ADMIN_FILES_LABEL.to_owned(), ON.to_owned());
+    }
+    Ok(())
+}
+
+/// Sets which credentials jobs get. Whoever lends a machine to a party does not lend their cloud
+/// account with it.
+fn set_credentials(
+    config: &mut WorkerConfig,
+    args: SecretsArgs,
+    in_party: bool,
+) -> Result<(), Failure> {
+    config.is_credentials_default = args.own_credentials.is_none();
+    config.own_credentials = match args.own_credentials {
+        Some(chosen) => chosen,
+        None if in_party => OwnCredentials::Keep,
+        None => OwnCredentials::Share,
+    };
     if let Some(folder) = args.secrets {
         config.secrets = Secrets::from_folder(&folder).map_err(|error| {
             Failure::usage(format!("--secrets: {error}"))

@@ -4,11 +4,13 @@
 use std::io;
 use std::path::Path;
 
+use vivat_disk::{create_private_dir, ensure_private_dir};
+use vivat_files::secrets::OwnCredentials;
 use vivat_shared::commands::{
     CommandRules, ENVIRONMENTS_LABEL, MISSING_SEPARATOR, PROGRAMS_LABEL, PROGRAMS_SEPARATOR,
-    SANDBOX_LABEL, SANDBOX_MISSING_LABEL, SandboxMode,
+    SANDBOX_LABEL, SANDBOX_MISSING_LABEL, SandboxMode, refuses_commands,
 };
-use vivat_shared::settings::ON;
+use vivat_shared::settings::{ADMIN_COMMANDS_LABEL, ON};
 use vivat_view::failure::Failure;
 use vivat_view::suggest;
 use vivat_worker::WorkerConfig;
@@ -24,6 +26,14 @@ use crate::process::resources::set_resources;
 pub async fn set(config: &mut WorkerConfig, args: CommandArgs) -> Result<(), Failure> {
     check_programs(&args.programs)?;
     let mut rules = args.rules();
+    // With an identity, the worker runs other people's commands. If it was asked to keep secrets,
+    // it does not even start without the basic parts.
+    let has_identity = config.environment.transport.keyring().is_some();
+    if args.sandbox.is_none() && has_identity && config.flag_for_secrets().is_none() {
+        rules.sandbox = SandboxMode::Basic;
+        // Whoever keeps their credentials from a party does not trust its admins either.
+        config.admin_rights.best_effort_sandbox = config.own_credentials == OwnCredentials::Share;
+    }
     rules.groups = vivat_exec::delegated_groups();
     if let Some(groups) = &rules.groups {
         tracing::info!(groups = %groups.display(), "commands have control groups of their own");
@@ -34,6 +44,18 @@ pub async fn set(config: &mut WorkerConfig, args: CommandArgs) -> Result<(), Fai
         ))
     })?;
     config.labels.extend(labels);
+    if refuses_commands(&config.labels) {
+        let for_admins = config.admin_rights.best_effort_sandbox;
+        tracing::warn!(
+            runs_those_of_admins = for_admins,
+            "commands are refused; with --sandbox best-effort they run in what the machine has"
+        );
+        if for_admins {
+            config
+                .labels
+                .insert(ADMIN_COMMANDS_LABEL.to_owned(), ON.to_owned());
+        }
+    }
     if !args.programs.is_empty() {
         let only = args.programs.join(PROGRAMS_SEPARATOR);
         config.labels.insert(PROGRAMS_LABEL.to_owned(), only);
@@ -41,7 +63,10 @@ pub async fn set(config: &mut WorkerConfig, args: CommandArgs) -> Result<(), Fai
     config.programs = args.programs;
     config.commands = rules;
     if args.environments {
-        config.environments = Some(config.dir.join("environments"));
+        let environments = config.dir.join("environments");
+        ensure_private_dir(&environments, vivat_exec::commands_group())
+            .map_err(|error| Failure::file("make", &environments, &error))?;
+        config.environments = Some(environments);
         config
             .labels
             .insert(ENVIRONMENTS_LABEL.to_owned(), ON.to_owned());
@@ -76,7 +101,7 @@ async fn labels(rules: &CommandRules, dir: &Path) -> io::Result<Vec<(String, Str
     }
     let (rules, dir) = (rules.clone(), dir.to_owned());
     let probing = tokio::task::spawn_blocking(move || {
-        std::fs::create_dir_all(&dir)?;
+        create_private_dir(&dir)?;
         vivat_exec::missing_parts(&rules, &dir)
     });
     let missing = probing.await.map_err(io::Error::other)??;

@@ -74,6 +74,8 @@ struct StoredWorker {
 struct Settings<'a> {
     programs: Option<Vec<&'a str>>,
     files: Option<Vec<String>>,
+    /// True if the jobs of admins may use all files.
+    admin_files: bool,
     url_networks: Option<&'a str>,
     own_credentials: Option<&'a str>,
     hours: Option<&'a str>,
@@ -113,6 +115,7 @@ impl<'a> Node<'a> {
             settings: Settings {
                 programs: list(PROGRAMS_LABEL, PROGRAMS_SEPARATOR),
                 files: paths(OPEN_FILES_LABEL),
+                admin_files: text(settings::ADMIN_FILES_LABEL).is_some(),
                 url_networks: text(NETWORKS_LABEL),
                 own_credentials: text(settings::KEEPS_CREDENTIALS_LABEL).and(Some("keep")),
                 hours: text(settings::HOURS_LABEL),
@@ -158,7 +161,9 @@ impl<'a> Node<'a> {
             if !missing.is_empty() {
                 text += &format!(", without {}", missing.join(", "));
             }
-            if refuses_commands(&worker.labels) {
+            if worker.labels.contains_key(settings::ADMIN_COMMANDS_LABEL) {
+                text += ": it runs only the commands of admins";
+            } else if refuses_commands(&worker.labels) {
                 text += ": it runs no commands";
             }
             lines.push(("sandbox", text));
@@ -215,9 +220,14 @@ impl Settings<'_> {
             Some([]) => "none".to_owned(),
             Some(open) => open.join(":"),
         };
+        let exception = if self.admin_files {
+            ", but all for admins"
+        } else {
+            ""
+        };
         let mut lines = vec![
             ("programs", programs.unwrap_or_else(|| "all".to_owned())),
-            ("files", format!("{files} by their paths")),
+            ("files", format!("{files} by their paths{exception}")),
         ];
         if let Some(open) = self.url_networks {
             lines.push(("urls", format!("to these networks: {open}")));

@@ -461,7 +461,8 @@ impl<'t> Child<'t> {
             Report::Unconfined(missing) => {
                 let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
                 return Err(ProgramError::refused(format!(
-                    "it may only run fully confined commands, and the machine lacks: {}",
+                    "it runs this job's commands only in a sandbox, and the machine lacks: {}. \
+                     A worker with --sandbox best-effort runs them anyway",
                     missing.join(", ")
                 )));
             }

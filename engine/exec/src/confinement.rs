@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use vivat_shared::commands::SandboxPart;
 
 /// What one command may do, as decided by the worker. Paths are bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Confinement {
-    /// True if the command may run only when all required parts of the sandbox work.
-    pub is_required: bool,
+    /// The parts of the sandbox without which the command must not run.
+    pub required: Vec<SandboxPart>,
     /// The only directory that it may write to.
     pub directory: Vec<u8>,
     /// What else it may read, besides the system's files. Never anything in the closed directory.

@@ -76,7 +76,7 @@ pub use environment::{ENVIRONMENT_FOLDER, HAS_PACKAGES};
 pub use mask::Mask;
 pub use notice::Notice;
 pub use oracle::{run_alone, set_oracle_secrets};
-pub use sandbox::{PARTS_FOR_SECRETS, missing_parts};
+pub use sandbox::missing_parts;
 pub use supervisor::supervise;
 pub use supervisors::set_supervisor;
 pub use system::{

@@ -13,7 +13,6 @@ use std::process::{Command, Stdio};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::confinement::Confinement;
-use super::sandbox::PARTS_FOR_SECRETS;
 use super::system;
 use super::wire::{CommandSpec, DESCRIPTORS, Limits, Report, not_started};
 
@@ -30,20 +29,10 @@ pub(super) fn become_command(order: CommandSpec, descriptors: Vec<OwnedFd>) -> R
         Some(Ok(missing)) => missing,
         Some(Err(error)) => return not_started(&error),
     };
-    let is_required = order.confinement.as_ref().is_some_and(|it| it.is_required);
-    if is_required && missing.iter().any(|missing| missing.part.is_required()) {
-        return Report::Unconfined(missing);
-    }
-    // A module opens no files, whatever the machine lacks.
-    let guards_secrets = order.guest.is_none()
-        && order
-            .confinement
-            .as_ref()
-            .is_some_and(|confinement| !confinement.secret_paths.is_empty());
-    if guards_secrets
+    if let Some(confinement) = &order.confinement
         && missing
             .iter()
-            .any(|missing| PARTS_FOR_SECRETS.contains(&missing.part))
+            .any(|missing| confinement.required.contains(&missing.part))
     {
         return Report::Unconfined(missing);
     }

@@ -166,7 +166,7 @@ pub const MEMBER_KEYS_MAX: usize = 16;
 /// for years. The rest of [`MEMBER_KEYS_MAX`] is for keys in use.
 pub const REVOKED_KEYS_MAX: usize = MEMBER_KEYS_MAX / 2;
 /// Revoked members and revoked keys together. Each worker gets the whole list in one message: with
-/// the longest names it has 3.6 MB, below half of [`vivat_shared::limits::MESSAGE_BYTES_MAX`].
+/// the longest names it has 5.3 MB, well below [`vivat_shared::limits::MESSAGE_BYTES_MAX`].
 pub const REVOCATIONS_MAX: usize = 50_000;
 /// The shortest time between two recorded uses of a key, in milliseconds: an hour. So each key
 /// costs at most one command an hour.

@@ -56,6 +56,11 @@ impl WorkerService for Services {
         let (caller, request) = opened(request)?;
         let labels = request.labels.into_iter().collect();
         self.check_release(Features::from_labels(&labels))?;
+        if let Some(list) = &request.shut_out {
+            self.recover_revocations(&leader, list)
+                .await
+                .map_err(|error| self.status(error))?;
+        }
         let command = Command::RegisterWorker {
             crashed: attempts(request.crashed)?,
             info: WorkerInfo {
@@ -178,7 +183,7 @@ impl WorkerService for Services {
             ended_jobs: jobs_with(JobFiles::Unneeded),
             kept_jobs: jobs_with(JobFiles::Kept),
             gone_datasets: gone.into_iter().map(|dataset| dataset.0).collect(),
-            shut_out: self.shut_out.news(&self.raft, request.shut_out_version),
+            shut_out: self.newer_revocations(request.shut_out_version),
             masters: common.masters.clone(),
             // Once tickets are needed, they stay needed.
             workers_need_tickets: request.workers_need_tickets || common.workers_need_tickets,
@@ -224,6 +229,7 @@ impl WorkerService for Services {
             retries,
             short_jobs,
             owners,
+            admin_jobs,
         } = delivery;
         let specs = specs.into_iter();
         let waits_ms = leader.waits_ms(&assignments);
@@ -247,6 +253,7 @@ impl WorkerService for Services {
                 .into_iter()
                 .map(|(job, owner)| (job.0, owner.into()))
                 .collect(),
+            admin_jobs: admin_jobs.into_iter().map(|job| job.0).collect(),
             short_jobs: short_jobs
                 .into_iter()
                 .map(|(job, ShortJob { may_repeat })| (job.0, v1::ShortJob { may_repeat }))

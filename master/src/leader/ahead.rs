@@ -44,7 +44,7 @@ impl<'l> Ahead<'l> {
             let mut workers = waiting.workers.keys().filter_map(|id| state.worker(*id));
             let worker = workers.find(|worker| {
                 waiting.get(worker).is_some()
-                    && vivat_core::permits(worker, spec, task)
+                    && vivat_core::permits(state, worker, spec, owner, task)
                     && worker.secrets().covers(spec, owner)
             })?;
             Some(Grant {

@@ -175,6 +175,9 @@ fn delivery(state: &State, missing: Vec<AttemptId>) -> Delivery {
             if let Some(owner) = &job.owner {
                 delivery.owners.insert(job.id, owner.clone());
             }
+            if state.admission().has_admin_rights(job.owner.as_ref()) {
+                delivery.admin_jobs.push(job.id);
+            }
             if let Some(short) = vivat_core::short_job(job) {
                 delivery.short_jobs.insert(job.id, short);
             }

@@ -205,7 +205,7 @@ fn can_move(state: &State, attempt: AttemptId, worker: WorkerId) -> bool {
         }
     }
     state.reliance().takes_work(worker)
-        && vivat_core::suits(worker, job, attempt.task)
+        && vivat_core::suits(state, worker, job, attempt.task)
         && !vivat_core::scheduler::is_doubted(job, worker.id)
         && free.covers(&wanted)
 }

@@ -18,6 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use vivat_ground::relay;
 use vivat_identity::{Dialled, Refusal};
+use vivat_shared::caller::Caller;
 
 use crate::backoff::Backoff;
 use crate::channels::Channels;
@@ -115,6 +116,13 @@ impl LeaderClient {
     #[must_use]
     pub fn options(&self) -> &ClientOptions {
         &self.inner.options
+    }
+
+    /// Returns true if this client is an admin, or has no identity because its cluster has none.
+    #[must_use]
+    pub fn is_admin(&self) -> bool {
+        let keyring = self.options().transport.keyring();
+        keyring.is_none_or(|keyring| Caller::Known(keyring.identity()).is_admin())
     }
 
     /// Returns the current leader as this client knows it. The receiver also reports changes.

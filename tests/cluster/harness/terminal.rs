@@ -44,7 +44,7 @@ impl Terminal {
         // With `--ctty` it is the terminal that sends signals to the command, as for Ctrl-C.
         let child = command_of(Path::new("setsid"), cluster.dir())
             .arg("--ctty")
-            .arg(binary())
+            .arg(cluster.setup.extras.client.as_deref().unwrap_or(binary()))
             .args(args)
             .env("VIVAT_CLUSTER", cluster.addresses())
             .env("XDG_STATE_HOME", cluster.dir())

@@ -104,7 +104,7 @@ impl KeptLog {
             services.dir.slot_scratch_path(slot.cell),
             grant.status.clone(),
             grant.log_end.clone(),
-            services.rules.clone(),
+            Arc::clone(services.rules(grant)),
         );
         log.allocation = started.allocation.clone();
         log.secrets = services

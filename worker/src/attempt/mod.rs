@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use vivat_engine::EngineError;
 use vivat_files::remote::{Stores, Waiting};
+use vivat_files::rules::Rules;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::health::Wait;
 use vivat_shared::ids::AttemptId;
@@ -65,6 +66,7 @@ impl<'a> Attempt<'a> {
                 "{id} has no step in its specification"
             )));
         };
+        slot.cache.begin(grant.is_for_admin);
         Ok(Self {
             id,
             grant,
@@ -94,6 +96,11 @@ impl<'a> Attempt<'a> {
     /// Returns the handle that the attempt's thread uses to wait for remote calls.
     pub(crate) fn waiting(&self) -> Waiting {
         self.services.waiting(self.grant)
+    }
+
+    /// Returns what the attempt's job may do on this worker.
+    pub(crate) fn rules(&self) -> &'a Rules {
+        self.services.rules(self.grant)
     }
 
     /// Returns the stores as the attempt's job may reach them.
@@ -126,7 +133,7 @@ impl<'a> Attempt<'a> {
 
     /// Returns the step's program, if this worker may run it.
     pub(crate) fn program(&self) -> Result<Arc<BuiltProgram>, FailureCause> {
-        self.services.rules.program(&self.step.program)?;
+        self.rules().program(&self.step.program)?;
         self.unchecked_program()
     }
 

@@ -60,7 +60,7 @@ impl Opener {
         let services = attempt.services;
         Self {
             grant: Arc::clone(attempt.grant),
-            rules: Arc::clone(&services.rules),
+            rules: Arc::clone(services.rules(attempt.grant)),
             blocks: services.blocks.clone(),
             stores: attempt.stores(),
             waiting: attempt.waiting(),

@@ -40,7 +40,8 @@ pub(crate) struct Services {
     pub(crate) leader: LeaderClient,
     pub(crate) blocks: Blocks,
     pub(crate) runtime: Handle,
-    pub(crate) rules: Arc<Rules>,
+    client_rules: Arc<Rules>,
+    admin_rules: Arc<Rules>,
     /// The number of ordinary slots.
     pub(crate) slot_count: u32,
     pub(crate) slot_memory_bytes: usize,
@@ -70,7 +71,9 @@ pub(crate) struct ServicesConfig {
     pub(crate) leader: LeaderClient,
     pub(crate) blocks: Blocks,
     pub(crate) runtime: Handle,
-    pub(crate) rules: Arc<Rules>,
+    /// The rules for the jobs of clients who are no admins.
+    pub(crate) client_rules: Arc<Rules>,
+    pub(crate) admin_rules: Arc<Rules>,
     pub(crate) slot_count: u32,
     pub(crate) slot_memory_bytes: usize,
     pub(crate) segment_compression: SegmentCompression,
@@ -93,7 +96,8 @@ impl Services {
             leader: config.leader,
             blocks: config.blocks,
             runtime: config.runtime,
-            rules: config.rules,
+            client_rules: config.client_rules,
+            admin_rules: config.admin_rules,
             slot_count: config.slot_count,
             slot_memory_bytes: config.slot_memory_bytes,
             segment_compression: config.segment_compression,
@@ -108,6 +112,15 @@ impl Services {
             downloads: Downloads::new(move |job| dir.job_scratch(job)),
             planners: Arc::new(Holders::new(config.transport)),
             failed_planners: Arc::default(),
+        }
+    }
+
+    /// Returns what an attempt's job may do here.
+    pub(crate) fn rules(&self, grant: &Grant) -> &Arc<Rules> {
+        if grant.is_for_admin {
+            &self.admin_rules
+        } else {
+            &self.client_rules
         }
     }
 

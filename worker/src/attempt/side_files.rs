@@ -117,7 +117,7 @@ fn fetch_side_file(
     let display = location.display.as_str();
     if location.dataset().is_none() && !is_url(&location.path) {
         let path = PathBuf::from(&location.path);
-        attempt.services.rules.side_file(&path, display)?;
+        attempt.rules().side_file(&path, display)?;
         return match fs::metadata(&path).and_then(|_| File::open(&path)) {
             Ok(_) => Ok(path),
             Err(error) => Err(input_cause(display, error).into()),

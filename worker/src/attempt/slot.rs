@@ -7,6 +7,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use vivat_engine::KeptFile;
@@ -53,6 +54,8 @@ pub(crate) struct SlotCache {
     pub(crate) reads: Mutex<Option<ThreadReads>>,
     /// The job that the slot's scratch directory was last created for.
     scratch_of: Mutex<Option<JobId>>,
+    /// True if `file` was checked for an admin's job. It may then be closed to other jobs.
+    is_for_admin: AtomicBool,
 }
 
 impl SlotCache {
@@ -62,6 +65,13 @@ impl SlotCache {
         *self.reads.lock() = None;
         vivat_engine::free_spare_memory();
         self.replace_job(None);
+    }
+
+    /// Closes the file if it was checked under other rules than those of the next attempt.
+    pub(crate) fn begin(&self, is_for_admin: bool) {
+        if self.is_for_admin.swap(is_for_admin, Ordering::Relaxed) != is_for_admin {
+            self.file.close();
+        }
     }
 
     /// Returns an error if a job may not read a map's file. Otherwise keeps it open for this map
@@ -124,6 +134,27 @@ mod tests {
         for _ in 0..2 {
             assert!(kept.check(&rules, &planned).is_err());
         }
+    }
+
+    #[test]
+    fn file_that_an_admin_has_read_is_checked_again_for_another_client() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let for_clients = rules(root);
+        let all = OpenFiles::all();
+        let for_admins = Rules::new(
+            CommandRules::default(),
+            Vec::new(),
+            all,
+            &root.join("own"),
+            1,
+        );
+        let planned = LocalFiles::describe(&root.join("closed/file"), "input").unwrap();
+        let kept = SlotCache::default();
+        kept.begin(true);
+        assert_eq!(kept.check(&for_admins, &planned), Ok(()));
+        kept.begin(false);
+        assert!(kept.check(&for_clients, &planned).is_err());
     }
 
     #[test]

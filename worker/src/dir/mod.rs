@@ -25,6 +25,7 @@
 mod checked;
 mod disk_check;
 mod kept;
+mod revocations;
 mod running;
 mod versions;
 
@@ -140,6 +141,8 @@ pub(crate) struct WorkerDir {
     /// Held while a staging directory is recorded, because slots of one job may do that at the same
     /// moment.
     staging: Mutex<()>,
+    /// Held while the list of revoked identities is saved.
+    revocations: Mutex<()>,
     /// The cluster of the last registration, so that nobody need ask the disk for it.
     adopted: OnceLock<ClusterId>,
     disk_check: Arc<DiskCheck>,
@@ -167,6 +170,7 @@ impl WorkerDir {
             jobs: Mutex::default(),
             made: Mutex::default(),
             staging: Mutex::default(),
+            revocations: Mutex::default(),
             adopted: OnceLock::new(),
             disk_check: Arc::default(),
             was_full: AtomicBool::new(false),

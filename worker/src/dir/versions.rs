@@ -7,11 +7,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::checked::{self, ReadError};
-use super::{DirError, running};
+use super::{DirError, revocations, running};
 
 /// Returns an error that names the first file with a newer format.
 pub(super) fn check(root: &Path) -> Result<(), DirError> {
-    let notes = ["identity", "cluster"].map(|name| root.join(name));
+    let notes = ["identity", "cluster", revocations::FILE].map(|name| root.join(name));
     for path in notes.into_iter().chain(staging_notes(root)) {
         refuse_newer(&path, checked::read(&path))?;
     }

@@ -40,6 +40,8 @@ pub(crate) struct Grant {
     pub(crate) spec: Arc<JobSpec>,
     /// Who submitted the job; `None` in a cluster without certificates.
     pub(crate) owner: Option<Name>,
+    /// True if its job belongs to an admin.
+    pub(crate) is_for_admin: bool,
     /// The datasets of the job's side files, in order; `None` for a side file that is not a
     /// dataset.
     pub(crate) side_datasets: Arc<[Option<DatasetId>]>,

@@ -72,6 +72,7 @@ fn grant(text: &str) -> Arc<Grant> {
     Arc::new(Grant {
         retries: 0,
         owner: None,
+        is_for_admin: false,
         short: None,
         began_in_spare: false.into(),
         awaits_input: false.into(),

@@ -83,8 +83,8 @@ pub(crate) fn refuse_history(
             let folder = Path::new(folder);
             let kind = FolderKind::from_path(folder);
             // A job must not learn what a closed directory has.
-            let is_closed = kind != FolderKind::Plain
-                && attempt.services.rules.file(folder, &input.display).is_err();
+            let is_closed =
+                kind != FolderKind::Plain && attempt.rules().file(folder, &input.display).is_err();
             return Ok(if is_closed { FolderKind::Plain } else { kind });
         }
         if let Some(kind) = seen.kind(folder) {
@@ -115,8 +115,7 @@ pub(crate) fn list_delta_log(
     } else if is_local_table(Path::new(&input.path)) {
         // Checked before listing, so that a job cannot learn what a closed directory has.
         attempt
-            .services
-            .rules
+            .rules()
             .file(Path::new(&input.path), &input.display)?;
         local_log(input)?
     } else {

@@ -52,7 +52,7 @@ fn describe_side_file(attempt: &Attempt<'_>, number: usize, file: &SideFile) -> 
         return describe_url(attempt, number, file).ok();
     }
     let path = Path::new(&location.path);
-    attempt.services.rules.file(path, &location.display).ok()?;
+    attempt.rules().file(path, &location.display).ok()?;
     // The time of a directory does not tell whether a file in it has changed.
     if !path.is_file() {
         return None;

@@ -215,7 +215,7 @@ fn list_local_files(
 ) -> Result<Vec<PlannedFile>, Fault> {
     // Checked before listing, so that a job cannot learn the file names in a closed directory.
     let directory = Path::new(above_glob(&input.path));
-    attempt.services.rules.file(directory, &input.display)?;
+    attempt.rules().file(directory, &input.display)?;
     let mut open_folder = PathBuf::new();
     let mut check = |FoundFile {
                          mut file,
@@ -225,7 +225,7 @@ fn list_local_files(
         let folder = Path::new(&file.path).parent().unwrap_or(directory);
         // A query takes the sample of Parquet together with its footer.
         let is_late = opens_late || (step.kind() == StepKind::Query && is_named_parquet(&file));
-        if folder != open_folder && is_late && attempt.services.rules.file(folder, "").is_ok() {
+        if folder != open_folder && is_late && attempt.rules().file(folder, "").is_ok() {
             open_folder = folder.to_owned();
         }
         if !is_late || is_link || folder != open_folder {
@@ -256,8 +256,7 @@ fn list_local_files(
 /// Checks that the job may read a local file, and takes its sample.
 pub(crate) fn sample_file(attempt: &Attempt<'_>, file: &mut InputFile) -> Result<(), FailureCause> {
     let open = attempt
-        .services
-        .rules
+        .rules()
         .checked_file(Path::new(&file.path), &file.display)?;
     add_sample(file, open)
 }

@@ -28,14 +28,7 @@ pub(super) fn find_own_output(attempt: &Attempt<'_>, step: &StepSpec) -> OwnOutp
         .as_deref()
         .or(explained_table(step))
         .or(of_job)
-        .filter(|place| {
-            is_url(place)
-                || attempt
-                    .services
-                    .rules
-                    .output(Path::new(place), place)
-                    .is_ok()
-        })
+        .filter(|place| is_url(place) || attempt.rules().output(Path::new(place), place).is_ok())
         .map(|place| OwnOutput::new(place, step.program == EACH_PROGRAM))
         .unwrap_or_default()
 }

@@ -64,7 +64,7 @@ pub(crate) fn write_splits(
     };
     add_json_headers(attempt, &mut files, options)?;
     let tables = unite_tables(attempt, &files, options.input)?;
-    let mut parts = Parts::within(&attempt.services.rules);
+    let mut parts = Parts::within(attempt.rules());
     let keeps_going = task_settings::has(step, KEEP_GOING);
     for (number, file) in files.into_iter().enumerate() {
         let undivided = keeps_going.then(|| PlannedFile {

@@ -46,7 +46,7 @@ pub(super) fn unite_tables(
     }
     let program = attempt.unchecked_program()?;
     let program = program.executable.as_ref();
-    let mut parts = Parts::within(&attempt.services.rules);
+    let mut parts = Parts::within(attempt.rules());
     let mut headers = files
         .iter()
         .map(|planned| (&planned.file, 0..vivat_engine::INSPECTED_BYTES));
@@ -109,10 +109,7 @@ pub(super) fn read_with_retries<T>(
 ) -> Result<T, Fault> {
     let file = &planned.file;
     if let InputOrigin::FileSystem { .. } = file.origin {
-        attempt
-            .services
-            .rules
-            .file(Path::new(&file.path), &file.display)?;
+        attempt.rules().file(Path::new(&file.path), &file.display)?;
     }
     let opener = &Opener::with_blocks(attempt, &planned.blocks.located, planned.blocks.start);
     let deadline = Instant::now() + HOLDER_WAIT;
@@ -153,10 +150,7 @@ pub(super) fn divide_file(
 ) -> Result<PlannedFile, Fault> {
     if let InputOrigin::FileSystem { .. } = planned.file.origin {
         let file = &planned.file;
-        attempt
-            .services
-            .rules
-            .file(Path::new(&file.path), &file.display)?;
+        attempt.rules().file(Path::new(&file.path), &file.display)?;
     }
     let opener = &Opener::with_blocks(attempt, &planned.blocks.located, planned.blocks.start);
     let stopped = || attempt.is_stopped();

@@ -68,7 +68,7 @@ fn complete_parts(
         ResultKind::detect(parts.iter(), opener).map_err(failed)?
     };
     if kind == ResultKind::Table {
-        let mut headers = Parts::within(&attempt.services.rules);
+        let mut headers = Parts::within(attempt.rules());
         let reading = Reading {
             delimiter: ",".parse().ok(),
             ..Reading::default()

@@ -36,7 +36,7 @@ pub(super) fn open_directory(
     display: &str,
 ) -> Result<Directory, FailureCause> {
     let mut directory = Directory::new(path, display, output_owner(attempt.grant))?;
-    attempt.services.rules.output(path, display)?;
+    attempt.rules().output(path, display)?;
     directory.gate = output_gate(attempt.grant);
     if follows_plan(attempt) {
         directory.plan_trace = Some(plan_trace(attempt.spec));

@@ -5,6 +5,7 @@
 //! disk.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::time::MissedTickBehavior;
@@ -164,6 +165,9 @@ impl Session {
         self.health.learn_verdict(answer.health.map(Into::into));
         if let Some(told) = answer.shut_out {
             self.shut_out.replace(told);
+            // Heartbeats must not wait for a disk.
+            let (shut_out, dir) = (self.shut_out.clone(), Arc::clone(&self.dir));
+            drop(self.dir.threads().run(move || shut_out.save(&dir)));
         }
         if !answer.gone_datasets.is_empty() {
             let gone = answer.gone_datasets.into_iter();

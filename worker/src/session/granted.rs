@@ -5,6 +5,7 @@
 //! leader would grant it here again and again.
 
 use std::collections::{BTreeMap, HashMap};
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,22 +49,16 @@ pub(super) struct PullContext {
 struct JobContext {
     spec: Arc<JobSpec>,
     owner: Option<Name>,
+    is_for_admin: bool,
     side_datasets: Arc<[Option<DatasetId>]>,
     retries: u32,
     short: Option<ShortWork>,
 }
 
 impl PullContext {
-    pub(super) fn read(
-        rounds: Vec<v1::RoundContext>,
-        specs: HashMap<u64, v1::JobSpec>,
-        mut side_datasets: HashMap<u64, v1::SideDatasets>,
-        retries: &HashMap<u64, u32>,
-        short_jobs: &HashMap<u64, v1::ShortJob>,
-        owners: &HashMap<u64, String>,
-        tickets: Vec<v1::DatasetTicket>,
-    ) -> Self {
-        let tickets = tickets.into_iter();
+    /// Takes the context out of an answer.
+    pub(super) fn read(answer: &mut v1::PullAttemptsResponse) -> Self {
+        let tickets = take(&mut answer.tickets).into_iter();
         let tickets = tickets.map(|told| (DatasetId(told.dataset), told.ticket));
         let mut told = Self {
             rounds: BTreeMap::new(),
@@ -71,7 +66,7 @@ impl PullContext {
             jobs: HashMap::new(),
             tickets: Arc::new(tickets.collect()),
         };
-        for round in rounds {
+        for round in take(&mut answer.rounds) {
             let id = (round.job, round.step, round.round);
             match rounds_from_wire(vec![round]) {
                 Ok(read) => told.rounds.extend(read),
@@ -79,14 +74,19 @@ impl PullContext {
             }
         }
         let dataset = |id| (id != 0).then_some(DatasetId(id));
-        for (job, spec) in specs {
-            let datasets = side_datasets.remove(&job).unwrap_or_default().datasets;
+        for (job, spec) in take(&mut answer.specs) {
+            let datasets = answer
+                .side_datasets
+                .remove(&job)
+                .unwrap_or_default()
+                .datasets;
             let read = JobSpec::try_from(spec).map(|spec| JobContext {
                 spec: Arc::new(spec),
-                owner: owners.get(&job).and_then(|owner| owner.parse().ok()),
+                owner: answer.owners.get(&job).and_then(|owner| owner.parse().ok()),
+                is_for_admin: answer.admin_jobs.contains(&job),
                 side_datasets: datasets.into_iter().map(dataset).collect(),
-                retries: retries.get(&job).copied().unwrap_or(0),
-                short: short_jobs.get(&job).map(|short| {
+                retries: answer.retries.get(&job).copied().unwrap_or(0),
+                short: answer.short_jobs.get(&job).map(|short| {
                     if short.may_repeat {
                         ShortWork::Repeatable
                     } else {
@@ -146,6 +146,7 @@ impl PullContext {
             report: Default::default(),
             spec: job.spec.clone(),
             owner: job.owner.clone(),
+            is_for_admin: job.is_for_admin,
             side_datasets: job.side_datasets.clone(),
             retries: job.retries,
             short: job.short,
@@ -234,15 +235,11 @@ mod tests {
             ..v1::RoundContext::default()
         };
         let specs = HashMap::from([(1, spec()), (2, later_policy), (3, spec())]);
-        let told = PullContext::read(
-            vec![later_broadcast],
+        let told = PullContext::read(&mut v1::PullAttemptsResponse {
+            rounds: vec![later_broadcast],
             specs,
-            HashMap::new(),
-            &HashMap::new(),
-            &HashMap::new(),
-            &HashMap::new(),
-            Vec::new(),
-        );
+            ..v1::PullAttemptsResponse::default()
+        });
         let later_work = v1::Assignment {
             work: None,
             ..reduce("job-1.0.0.reduce-1.1")
@@ -285,15 +282,10 @@ mod tests {
     #[test]
     fn attempt_of_a_kind_that_is_not_known_cannot_be_refused_and_is_told_of() {
         let specs = HashMap::from([(1, spec())]);
-        let told = PullContext::read(
-            Vec::new(),
+        let told = PullContext::read(&mut v1::PullAttemptsResponse {
             specs,
-            HashMap::new(),
-            &HashMap::new(),
-            &HashMap::new(),
-            &HashMap::new(),
-            Vec::new(),
-        );
+            ..v1::PullAttemptsResponse::default()
+        });
         let mut later = reduce("job-1.0.0.reduce-0.1");
         later.attempt.as_mut().unwrap().kind = LATER;
         let granted = told.grants(REGISTRATION, vec![later]);

@@ -180,6 +180,7 @@ impl Session {
             host: introduction.host.0.clone(),
             labels: introduction.labels.clone().into_iter().collect(),
             crashed: crashed.iter().copied().map(Into::into).collect(),
+            shut_out: self.shut_out.signed(),
         };
         loop {
             let answer = self

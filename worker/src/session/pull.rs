@@ -66,16 +66,8 @@ impl Session {
 
     /// Adds the granted attempts. Returns false if one of them cannot even be refused, because its
     /// id cannot be decoded.
-    fn take_in(&self, registration: Registration, answer: v1::PullAttemptsResponse) -> bool {
-        let told = PullContext::read(
-            answer.rounds,
-            answer.specs,
-            answer.side_datasets,
-            &answer.retries,
-            &answer.short_jobs,
-            &answer.owners,
-            answer.tickets,
-        );
+    fn take_in(&self, registration: Registration, mut answer: v1::PullAttemptsResponse) -> bool {
+        let told = PullContext::read(&mut answer);
         let Granted {
             grants,
             refused,

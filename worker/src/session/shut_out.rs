@@ -1,5 +1,8 @@
 //! The list of revoked identities and keys, as last received from the leader. A revoked certificate
 //! stays valid for up to a day, so the worker checks callers against this list.
+//!
+//! The worker also keeps the list in its directory, and shows it when it registers. So masters that
+//! were restored from a backup learn of later revocations.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,14 +13,16 @@ use vivat_proto::v1;
 use vivat_shared::caller::{Holder, Principal};
 use vivat_shared::joining::Digest;
 
+use crate::dir::WorkerDir;
+
 /// The list. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ShutOut(Arc<RwLock<List>>);
 
 #[derive(Debug, Default)]
 struct List {
-    /// The leader's version number of the list.
-    version: u64,
+    /// The list as the leader has signed it.
+    told: v1::ShutOut,
     members: BTreeSet<Principal>,
     keys: BTreeSet<Digest>,
 }
@@ -25,14 +30,40 @@ struct List {
 impl ShutOut {
     /// Returns the version of the list, for heartbeats.
     pub(crate) fn version(&self) -> u64 {
+        self.0.read().told.version
+    }
+
+    /// Returns the list for a registration, unless it is empty.
+    pub(crate) fn signed(&self) -> Option<v1::ShutOut> {
         let list = self.0.read();
-        list.version
+        (list.told.version != 0).then(|| list.told.clone())
+    }
+
+    /// Reads the list that an earlier process has saved. Without it the worker still runs, and gets
+    /// the list with its first heartbeat.
+    pub(crate) fn load(dir: &WorkerDir) -> Self {
+        let shut_out = Self::default();
+        match dir.revocations() {
+            Ok(Some(saved)) => shut_out.replace(saved),
+            Ok(None) => {}
+            Err(error) => tracing::warn!(%error, "cannot read the list of revoked identities"),
+        }
+        shut_out
+    }
+
+    /// Writes the current list to the directory. Blocks.
+    pub(crate) fn save(&self, dir: &WorkerDir) {
+        match dir.save_revocations(|| self.0.read().told.clone()) {
+            Ok(saved) => {
+                let (members, keys) = (saved.members.len(), saved.keys.len());
+                tracing::info!(members, keys, "saved revoked identities");
+            }
+            Err(error) => tracing::warn!(%error, "cannot save the list of revoked identities"),
+        }
     }
 
     /// Replaces the list with the one from the leader.
     pub(crate) fn replace(&self, told: v1::ShutOut) {
-        let (members, keys) = (told.members.len(), told.keys.len());
-        tracing::info!(members, keys, "received revoked identities");
         // A name that does not parse cannot be in a certificate either.
         let members = told.members.iter().filter_map(|text| text.parse().ok());
         let keys = told
@@ -41,9 +72,9 @@ impl ShutOut {
             .filter_map(|key| <[u8; 32]>::try_from(&key[..]).ok());
         let keys = keys.map(Digest);
         let list = List {
-            version: told.version,
             members: members.collect(),
             keys: keys.collect(),
+            told,
         };
         *self.0.write() = list;
     }
@@ -88,8 +119,8 @@ mod tests {
         let [lost, new] = [("client/submit/ann", 1), ("client/submit/ann", 2)].map(holder);
         shut_out.replace(v1::ShutOut {
             version: 8,
-            members: Vec::new(),
             keys: vec![lost.key.0.to_vec().into()],
+            ..v1::ShutOut::default()
         });
         assert!(shut_out.check(Some(&lost)).is_err());
         assert!(shut_out.check(Some(&new)).is_ok());
@@ -103,7 +134,7 @@ mod tests {
         shut_out.replace(v1::ShutOut {
             version: 7,
             members: vec!["worker/attic".to_owned()],
-            keys: Vec::new(),
+            ..v1::ShutOut::default()
         });
         assert_eq!(shut_out.version(), 7);
         assert!(shut_out.check(Some(&attic)).is_err());

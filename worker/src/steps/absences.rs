@@ -41,7 +41,7 @@ impl Absences {
 
         let folders = directory.vacant_folders(plan_trace(attempt.spec));
         // A job must not learn what a closed directory has. Its plan fails later.
-        let rules = &attempt.services.rules;
+        let rules = attempt.rules();
         if !folders.is_empty() && rules.output(path.as_ref(), display).is_ok() {
             absences.add(display.clone());
             for folder in &folders[1..] {

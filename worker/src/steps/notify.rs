@@ -88,7 +88,7 @@ pub(crate) fn run(
         Notify::Webhook { url } => post(attempt, url, body)?,
         Notify::Command { argv } => {
             // A worker that runs no commands for jobs runs none for notifications either.
-            attempt.services.rules.program(vivat_exec::NAME)?;
+            attempt.rules().program(vivat_exec::NAME)?;
             let scratch = attempt.scratch("a command's directory")?;
             let notice = vivat_exec::Notice {
                 words: argv,

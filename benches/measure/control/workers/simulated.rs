@@ -135,6 +135,7 @@ impl<S: WorkerService> Worker<S> {
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .into(),
             crashed: Vec::new(),
+            shut_out: None,
         };
         let registered = loop {
             let (position, leader) = shared.leader();

@@ -53,7 +53,9 @@ impl Sandbox {
         };
         let mut around = Self::around(rules, directory, programs, given, settings.network);
         let confinement = &mut around.confinement;
-        confinement.is_required &= !is_module;
+        if is_module {
+            confinement.required.clear();
+        }
         confinement.mounts =
             confinement.mounts && !is_module && can_protect_attributes(confinement);
         Ok(Some(around))
@@ -68,22 +70,26 @@ impl Sandbox {
     ) -> Self {
         let mut reads = rules.reads.clone();
         reads.extend(runtime::search_path().reads.iter().cloned());
-        reads.extend(
-            programs
-                .iter()
-                .flat_map(|program| runtime::of_program(program)),
-        );
-        let needed = programs.iter().map(PathBuf::as_path);
+        let of_programs: Vec<PathBuf> = programs
+            .iter()
+            .flat_map(|program| permitted_for_program(program, rules))
+            .collect();
+        // A program that stays closed is no reason to run as root.
+        let needed = programs
+            .iter()
+            .filter(|program| rules.open_files.is_none() || of_programs.contains(program))
+            .map(PathBuf::as_path);
         let needed = needed.chain(given.iter().map(PathBuf::as_path));
         let (lease, no_user) = match user(directory, needed) {
             Ok(lease) => (lease, None),
             Err(why) => (None, Some(why)),
         };
+        reads.extend(of_programs);
         let closed = rules.closed.as_ref();
         let closed = closed.map(|path| fs::canonicalize(path).unwrap_or_else(|_| path.clone()));
         Self {
             confinement: Confinement {
-                is_required: rules.sandbox == SandboxMode::Require,
+                required: rules.sandbox.required_parts().to_vec(),
                 directory: bytes(directory.to_owned()),
                 reads: reads.into_iter().map(bytes).collect(),
                 given: given.iter().cloned().map(bytes).collect(),
@@ -123,6 +129,28 @@ impl Sandbox {
             None => Ok(()),
         }
     }
+}
+
+/// Returns what commands may read because they name a program.
+///
+/// A program opens its whole directory. So with `~/deploy.sh` among its arguments, a command could
+/// read the home directory of the worker's user. A job that may not have all files therefore gets
+/// that only for the programs which the worker's owner has offered.
+fn permitted_for_program(program: &Path, rules: &CommandRules) -> Vec<PathBuf> {
+    let mut needed = runtime::of_program(program);
+    if let Some(open_files) = &rules.open_files
+        && !runtime::is_offered(program, &rules.reads)
+    {
+        needed.retain(|path| {
+            runtime::is_public_part(path)
+                || fs::canonicalize(path).is_ok_and(|real| open_files.have(&real))
+        });
+        if let Some(offered) = runtime::same_in_path(program) {
+            needed.push(program.to_owned());
+            needed.extend(runtime::of_program(&offered));
+        }
+    }
+    needed
 }
 
 fn bytes(path: PathBuf) -> Vec<u8> {

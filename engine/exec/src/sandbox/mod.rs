@@ -12,11 +12,6 @@ mod decision;
 mod probe;
 mod runtime;
 
-use vivat_shared::commands::SandboxPart;
-
 pub(super) use decision::Sandbox;
 pub use probe::missing_parts;
 pub(super) use runtime::find;
-
-/// Without one of these parts, a command could read the secrets of other jobs.
-pub const PARTS_FOR_SECRETS: [SandboxPart; 2] = [SandboxPart::Files, SandboxPart::Calls];

@@ -2,7 +2,9 @@
 //! the union of the columns.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::Permissions;
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 
 use vivat_engine::program::entry::OracleInput;
 
@@ -71,7 +73,9 @@ pub(crate) fn united(
         let whole = tables.entry(table_of(input)?).or_default();
         belongs.push(whole.takes(&names));
     }
-    let directory = tempfile::tempdir()?;
+    let directory = tempfile::Builder::new()
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir()?;
     let mut seen = Vec::new();
     for (number, (input, belongs)) in inputs.iter().zip(belongs).enumerate() {
         let table = Table::read(&input.path)?;

@@ -77,7 +77,7 @@ fn of_job(
     let takers = state.workers().filter(|worker| {
         view.reliance(state).may_get_data(worker).is_ok()
             && worker.has(Feature::Handover)
-            && suits(worker, job, reduce)
+            && suits(state, worker, job, reduce)
     });
     let mut takers: Vec<&Worker> = takers.collect();
     let rank = |worker: &&Worker| view.failures.rank(from.worker, worker.id);

@@ -85,7 +85,7 @@ pub fn backups(state: &State, liveness: &LivenessView, age_ms: u64) -> Vec<Grant
             break;
         }
         if budget.backups_left(straggler.job, straggler.task.kind) > 0
-            && let Some(chosen) = choose(&mut candidates, straggler, may_share)
+            && let Some(chosen) = choose(state, &mut candidates, straggler, may_share)
         {
             budget.spend(straggler.job, straggler.task.kind);
             room -= 1;
@@ -309,12 +309,13 @@ fn slots_taken(state: &State, worker: &Worker) -> u32 {
 /// Chooses the best worker for a backup and takes one of its slots. With `may_share`, that may be
 /// the straggler's own worker.
 fn choose(
+    state: &State,
     candidates: &mut [Candidate<'_>],
     straggler: &Straggler<'_>,
     may_share: bool,
 ) -> Option<vivat_shared::ids::WorkerEpoch> {
     let is_other = |worker: &Worker| worker.id != straggler.holder;
-    let fits = |worker: &Worker| suits(worker, straggler.job, straggler.task);
+    let fits = |worker: &Worker| suits(state, worker, straggler.job, straggler.task);
     let may_share = may_share
         && straggler.may_fail
         && !candidates

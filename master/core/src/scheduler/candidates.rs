@@ -175,9 +175,16 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
         return permitting;
     }
     // If the release of a plan is gone, a worker that could run the query asks for a new plan.
-    let (replanning, refusing): (Vec<usize>, Vec<usize>) = refusing
-        .into_iter()
-        .partition(|&at| permission::permits(capacities.worker(at), &want.job.spec, want.task));
+    let (replanning, refusing): (Vec<usize>, Vec<usize>) = refusing.into_iter().partition(|&at| {
+        let (state, job) = (capacities.state, want.job);
+        permission::permits(
+            state,
+            capacities.worker(at),
+            &job.spec,
+            job.owner.as_ref(),
+            want.task,
+        )
+    });
     if replanning.is_empty() {
         refusing
     } else {

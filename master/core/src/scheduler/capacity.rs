@@ -191,7 +191,7 @@ impl<'a> Capacities<'a> {
         let mut known = BTreeMap::new();
         move |at| {
             let like = self.workers[at].like;
-            let judge = || permits_for_job(self.workers[like].worker, job, task);
+            let judge = || permits_for_job(self.state, self.workers[like].worker, job, task);
             *known.entry(like).or_insert_with(judge)
         }
     }

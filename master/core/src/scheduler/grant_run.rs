@@ -316,7 +316,14 @@ impl<'a> GrantRun<'a> {
             .filter(|holder| !want.avoided.contains(holder) && !is_overruled(*holder))
             .filter_map(|holder| self.capacities.position(*holder))
             .filter(|&at| !self.capacities.is_last_resort(at))
-            .filter(|&at| suits(self.capacities.worker(at), want.job, want.task))
+            .filter(|&at| {
+                suits(
+                    self.capacities.state,
+                    self.capacities.worker(at),
+                    want.job,
+                    want.task,
+                )
+            })
             .collect()
     }
 

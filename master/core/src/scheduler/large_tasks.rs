@@ -36,5 +36,5 @@ pub(crate) fn awaits_several_slots(state: &State, budget: &GrantBudget<'_>, job:
         && state
             .reliance()
             .runners(Occasion::LastResort)
-            .any(|worker| suits(worker, job, task))
+            .any(|worker| suits(state, worker, job, task))
 }

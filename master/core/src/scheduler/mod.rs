@@ -45,7 +45,7 @@ pub use last_turns::LastTurns;
 pub(crate) use locality::holders;
 pub use next_control::{grant_ahead, next_control};
 pub use overtaking::overtaken;
-pub(crate) use permission::{has_resources, permits_for_job};
+pub(crate) use permission::{has_resources, permits_for_job, settings_for};
 pub use permission::{permits, suits};
 pub(crate) use restoring::awaited_holder;
 pub use second_opinion::is_doubted;

@@ -69,7 +69,7 @@ pub fn grant_ahead(state: &State, waiting: &LivenessView, task: TaskId) -> Optio
     let mut run = GrantRun::open(state, waiting, state.age_ms, 1);
     run.place_control(job, active, task);
     let grant = run.into_grants().pop()?;
-    suits(state.worker(grant.worker.worker)?, job, task).then_some(grant)
+    suits(state, state.worker(grant.worker.worker)?, job, task).then_some(grant)
 }
 
 /// Returns true if all reduces of a round are done or reported.

@@ -59,7 +59,7 @@ pub fn overtaken(
                 .or_insert_with(|| granted(&holder.owner));
             let first = claims
                 .iter_mut()
-                .filter(|claim| claim.idle > 0 && claim.may_run_on(worker))
+                .filter(|claim| claim.idle > 0 && claim.may_run_on(state, worker))
                 .filter(|claim| claim.precedes(holder, own, running[&claim.job.owner]))
                 .min_by_key(|claim| (claim.turn.urgency, running[&claim.job.owner], claim.turn));
             let Some(claim) = first else {
@@ -116,8 +116,8 @@ impl<'a> Claim<'a> {
         })
     }
 
-    fn may_run_on(&self, worker: &Worker) -> bool {
-        suits(worker, self.job, self.task)
+    fn may_run_on(&self, state: &State, worker: &Worker) -> bool {
+        suits(state, worker, self.job, self.task)
     }
 
     /// Returns true if this job would still rank before `holder` after getting one more attempt.

@@ -163,7 +163,8 @@ fn next_task(state: &State, job: &Job, age_ms: u64) -> Option<TaskId> {
 
 /// Returns the position of the first spare slot that can take the task.
 fn choose(state: &State, free: &[SpareSlot], job: &Job, task: TaskId) -> Option<usize> {
-    let can_run = |worker: &Worker| state.reliance().takes_work(worker) && suits(worker, job, task);
+    let can_run =
+        |worker: &Worker| state.reliance().takes_work(worker) && suits(state, worker, job, task);
     let active = job.active()?;
     let mut avoided: Vec<WorkerId> = super::avoided(active, task);
     avoided.extend(active.opinions.doubted());

@@ -255,10 +255,10 @@ impl<'a> RescueRun<'a> {
         task: TaskId,
         holder: WorkerId,
     ) -> impl Iterator<Item = &'a Worker> + use<'a> {
-        let liveness = self.liveness;
-        let runners = liveness.reliance(self.state).runners(Occasion::Now);
+        let (state, liveness) = (self.state, self.liveness);
+        let runners = liveness.reliance(state).runners(Occasion::Now);
         runners.filter(move |other| {
-            other.id != holder && liveness.get(other).is_some() && suits(other, job, task)
+            other.id != holder && liveness.get(other).is_some() && suits(state, other, job, task)
         })
     }
 

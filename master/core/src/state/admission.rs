@@ -20,7 +20,7 @@ use crate::limits::{MEMBER_KEYS_MAX, MEMBERS_MAX, TOKENS_MAX};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
     /// SHA-256 of its secret.
-    pub(crate) secret: Digest,
+    pub secret: Digest,
     /// The role of those who join with it.
     pub role: Role,
     /// The only name that may join with it.
@@ -134,6 +134,13 @@ impl Admission {
         };
         let role = self.members.get(&who).and_then(|known| known.role);
         role == Some(Role::Client(Access::Admin))
+    }
+
+    /// Returns true if workers treat the jobs of this owner as an admin's. A job without an owner
+    /// comes from the user who ran the cluster before it had identities.
+    #[must_use]
+    pub fn has_admin_rights(&self, owner: Option<&Name>) -> bool {
+        owner.is_none_or(|owner| self.is_admin(owner))
     }
 
     /// Returns why the calls of an identity are refused; `None` if they are not. Calls are refused

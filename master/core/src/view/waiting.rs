@@ -14,6 +14,7 @@ use crate::limits::RETURN_WAIT_MS;
 use crate::scheduler::{
     InputAvailability, LivenessView, WorkerLiveness, avoided, awaited_holder, has_resources,
     holders, input_availability, missing_holders, permits_for_job, retry_availability,
+    settings_for,
 };
 use crate::state::running_limit::owner_slots_max;
 use crate::state::{Active, Job, Objection, Occasion, Phase, Reliance, State, Worker, turn_of};
@@ -296,8 +297,8 @@ fn unmet(
         return Some(WaitReason::NoResources);
     }
     // If no worker permits the task, one gets it anyway and refuses it.
-    let any_permits = accepting().any(|worker| permits_for_job(worker, job, next));
-    let eligible = |worker: &Worker| !any_permits || permits_for_job(worker, job, next);
+    let any_permits = accepting().any(|worker| permits_for_job(state, worker, job, next));
+    let eligible = |worker: &Worker| !any_permits || permits_for_job(state, worker, job, next);
     let avoided = avoided(active, next);
     let is_avoided = |worker: &Worker| avoided.contains(&worker.id);
     let has_trusted =
@@ -399,7 +400,13 @@ impl<'a> Funnel<'a> {
         let (mut permitting, mut settings) = (accepting.clone(), Vec::new());
         for rule in RULES {
             let before = permitting.len();
-            permitting.retain(|(worker, _)| (rule.holds)(&worker.info.labels, &job.spec, next));
+            permitting.retain(|(worker, _)| {
+                (rule.holds)(
+                    settings_for(state, worker, job.owner.as_ref()),
+                    &job.spec,
+                    next,
+                )
+            });
             if permitting.len() < before {
                 let (ability, left) = (rule.ability, permitting.len());
                 settings.push(format!("of those that {ability}: {left}"));

@@ -29,6 +29,8 @@ pub struct Delivery {
     pub retries: BTreeMap<JobId, u32>,
     /// The owner of each of these jobs that has one.
     pub owners: BTreeMap<JobId, Name>,
+    /// Those of these jobs that belong to admins.
+    pub admin_jobs: Vec<JobId>,
     /// Those of these jobs that may use the spare slot.
     pub short_jobs: BTreeMap<JobId, ShortJob>,
     /// Attempts that the worker holds and that are not granted to it.

@@ -564,6 +564,6 @@ fn can_move(state: &State, attempt: AttemptId, worker: WorkerId) -> bool {
         return false;
     };
     truth::is_live(state, worker)
-        && vivat_core::suits(worker, job, attempt.task)
+        && vivat_core::suits(state, worker, job, attempt.task)
         && !vivat_core::scheduler::is_doubted(job, worker.id)
 }

@@ -115,7 +115,7 @@ fn checked_program(
     attempt: &Attempt<'_>,
     input: &MapInput<'_>,
 ) -> Result<Arc<BuiltProgram>, FailureCause> {
-    let rules = &attempt.services.rules;
+    let rules = attempt.rules();
     let cache = &attempt.slot.cache;
     rules.program(&attempt.step.program)?;
     if let InputOrigin::FileSystem { .. } = input.file.origin {

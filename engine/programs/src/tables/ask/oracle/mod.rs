@@ -8,7 +8,9 @@ mod value;
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::fs::Permissions;
 use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
 
 use vivat_engine::program::entry::OracleInput;
 use vivat_engine::program::parameters::Parameters;
@@ -31,7 +33,9 @@ pub(crate) fn viewed(
     if view.is_plain() {
         return run(inputs);
     }
-    let directory = tempfile::tempdir()?;
+    let directory = tempfile::Builder::new()
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir()?;
     let mut shown = Vec::new();
     for (number, input) in inputs.iter().enumerate() {
         let path = directory.path().join(number.to_string());
