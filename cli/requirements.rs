@@ -38,10 +38,14 @@ const REMARKS: [&str; 4] = [
 
 const MAIN: &str = "from vivat._requirements.requirements import main\nmain()\n";
 /// The files that `MAIN` imports, by their paths in the package.
-const MODULES: [(&str, &str); 12] = [
+const MODULES: [(&str, &str); 14] = [
     ("__init__.py", ""),
     ("errors.py", include_str!("../python/vivat/errors.py")),
     ("_requirements/__init__.py", ""),
+    (
+        "_requirements/indexes.py",
+        include_str!("../python/vivat/_requirements/indexes.py"),
+    ),
     (
         "_requirements/installer.py",
         include_str!("../python/vivat/_requirements/installer.py"),
@@ -53,6 +57,10 @@ const MODULES: [(&str, &str); 12] = [
     (
         "_requirements/package_versions.py",
         include_str!("../python/vivat/_requirements/package_versions.py"),
+    ),
+    (
+        "_requirements/pip_with_rules.py",
+        include_str!("../python/vivat/_requirements/pip_with_rules.py"),
     ),
     (
         "_requirements/project_files.py",

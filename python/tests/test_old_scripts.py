@@ -22,6 +22,7 @@ from vivat._records import group_frames
 
 # Release 0.6.0 has neither of these.
 NEWER_MODULES = {"vivat._flows.querying", "vivat._requirements.version_ranges"}
+NEWER_MODULES |= {"vivat._requirements.indexes", "vivat._requirements.pip_with_rules"}
 SALES = pyarrow.table({"shop": ["a", "a", "a", "b"], "qty": [1, None, 2, 7]})
 NARROW = pyarrow.table(
     {"cents": pyarrow.array([990_000], "int32"), "qty": pyarrow.array([20_000], "int32")}

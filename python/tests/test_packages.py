@@ -332,7 +332,8 @@ def test_data_beside_a_project_stays_here_and_a_change_of_its_code_travels() -> 
 
 def test_passwords_and_sources_that_pip_treats_otherwise_get_remarks() -> None:
     index = '[[tool.uv.index]]\nurl = "https://me:word@example.invalid"\n'
-    write({"pyproject.toml": f'{PYPROJECT}[tool.uv]\nconstraint-dependencies = ["a<2"]\n{index}'})
+    settings = 'constraint-dependencies = ["a<2"]\noverride-dependencies = ["b<2"]\n'
+    write({"pyproject.toml": f"{PYPROJECT}[tool.uv]\n{settings}{index}"})
     packages = requirements.read("pyproject.toml")
     assert set(packages.remarks) == {"package-sources", "plain-secret"}
     assert packages.constraints == ["a<2"]

@@ -158,7 +158,7 @@ class JobFile:
             # Another user must read the files. Only the cluster learns this name.
             directory.chmod(0o711)
             shared = directory / secrets.token_hex(16)
-            shared.mkdir()
+            shared.mkdir(0o711)
         parameters = self._parameters(fingerprint)
         settings = self._task_settings(key, shared, is_near, parameters.get("network") == "true")
         installer = shared / "requirements.zip"

@@ -5,7 +5,6 @@ Markers stay in the lines, because only the worker knows which of them hold ther
 
 from __future__ import annotations
 
-import re
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -23,10 +22,14 @@ from vivat._requirements.pyprojects import (
     table_at,
 )
 from vivat._requirements.requirement_lines import (
+    FALSE,
+    LINKS,
+    Index,
     Packages,
     Table,
     all_of,
     as_list,
+    decided,
     existing,
     parse,
     with_marker,
@@ -39,11 +42,6 @@ _PYPI = "https://files.pythonhosted.org/"
 # It sets the name of a group apart from that of an extra.
 _GROUP = "group:"
 _HASHES = ("sha256:", "sha384:", "sha512:")
-_TRUE, _FALSE = "os_name != 'none'", "os_name == 'none'"
-_EXTRA = re.compile(r"""extra\s*(?P<sign>[=!]=)\s*['"](?P<name>[^'"]*)['"]""")
-_MEMBER = re.compile(
-    r"""['"](?P<name>[^'"]*)['"]\s*(?P<sign>not in|in)\s+(?:extras|dependency_groups)"""
-)
 
 
 @dataclass
@@ -78,17 +76,6 @@ def _reachable(
         for (position, extra), known in sorted(paths.items())
         if not extra
     }
-
-
-def _decided(marker: str, chosen: Collection[str]) -> str:
-    """Replaces the conditions on extras and groups, which pip does not know, by constants."""
-
-    def constant(found: re.Match[str]) -> str:
-        is_chosen = normalized(found["name"]) in chosen
-        return _TRUE if is_chosen == (found["sign"] in ("==", "in")) else _FALSE
-
-    marker = _MEMBER.sub(constant, _EXTRA.sub(constant, marker))
-    return "" if marker == _TRUE else marker
 
 
 @dataclass
@@ -129,8 +116,8 @@ class LockFile:
         known = [*self.tables.get("extras", ()), *self.tables.get("dependency-groups", ())]
         check_extras(self.file, self.extras, {*map(normalized, known), *defaults})
         for package in self.tables.get("packages", ()):
-            marker = _decided(package.get("marker", ""), [*self.extras, *defaults])
-            if marker == _FALSE:
+            marker = decided(package.get("marker", ""), [*self.extras, *defaults])
+            if marker == FALSE:
                 continue
             if vcs := package.get("vcs"):
                 url = vcs.get("url") or (self.file.parent / vcs["path"]).resolve().as_uri()
@@ -143,7 +130,8 @@ class LockFile:
                 url = direct_url(archive.get("url", ""), None, archive.get("subdirectory"))
                 self._add_direct(package, archive.get("path") or url, [archive], marker)
             else:
-                self._add_pinned(package, _files(package), marker, self.file.parent)
+                index = package.get("index", "")
+                self._add_pinned(package, _files(package), marker, self.file.parent, index)
 
     def _add_uv(self) -> None:
         listed = self.tables["package"]
@@ -173,7 +161,8 @@ class LockFile:
     def _add_uv_package(self, package: Table, marker: str) -> None:
         source, files = package["source"], _files(package)
         if "registry" in source:
-            self._add_pinned(package, files, marker, self.file.parent / source["registry"])
+            registry = source["registry"]
+            self._add_pinned(package, files, marker, self.file.parent / registry, registry)
         elif "git" in source:
             parts = urlsplit(source["git"])
             url = f"git+{parts.scheme}://{parts.netloc}{parts.path}"
@@ -196,9 +185,9 @@ class LockFile:
             source = package.get("source", {})
             files = package.get("files") or old_files.get(normalized(package["name"]), [])
             if source.get("type", "legacy") == "legacy":
-                if source:
+                if source and _hashes(files):
                     self.packages.add_option(f"--extra-index-url {source['url']}")
-                self._add_pinned(package, files, marker, self.file.parent)
+                self._add_pinned(package, files, marker, self.file.parent, source.get("url", ""))
             else:
                 url = f"git+{source['url']}" if source["type"] == "git" else source["url"]
                 url = direct_url(url, source.get("resolved_reference"), source.get("subdirectory"))
@@ -211,10 +200,10 @@ class LockFile:
         for position, package in enumerate(listed):
             given = package.get("markers", "")
             markers = {
-                _decided(given if isinstance(given, str) else given.get(group, ""), self.extras)
+                decided(given if isinstance(given, str) else given.get(group, ""), self.extras)
                 for group in package["groups"]
                 if normalized(group) in ("main", *self.extras)
-            } - {_FALSE}
+            } - {FALSE}
             if markers:
                 found[position] = "" if "" in markers else " or ".join(sorted(markers))
         return found
@@ -237,7 +226,7 @@ class LockFile:
                 for entry in as_list(value) if name in names else ():
                     entry = entry if isinstance(entry, dict) else {}
                     if name in of_extra or not entry.get("optional"):
-                        marker = _decided(entry.get("markers", ""), [extra])
+                        marker = decided(entry.get("markers", ""), [extra])
                         yield _Edge(position_of(name), entry.get("extras", ()), marker)
 
         project = Pyproject(existing(self.file.with_name("pyproject.toml"), str(self.file)))
@@ -247,9 +236,11 @@ class LockFile:
         ]
         return _reachable(roots, edges)
 
-    def _add_pinned(self, package: Table, files: Sequence[Table], marker: str, base: Path) -> None:
-        """Adds a package of an index. pip chooses among its files."""
-        has_local_wheel = False
+    def _add_pinned(
+        self, package: Table, files: Sequence[Table], marker: str, base: Path, url: str
+    ) -> None:
+        """Adds a package of the index at `url`. pip chooses among its files."""
+        has_local_wheel, index = False, Index.from_url(url if "://" in url else "")
         for file in files:
             place = _without_file_scheme(file.get("path") or file.get("url", _PYPI))
             if "://" not in place:
@@ -257,6 +248,10 @@ class LockFile:
                 place = quote(self.packages.send(existing(base / place, str(self.file))))
             if not place.startswith(_PYPI):
                 self.packages.links.append(place)
+                index = Index(LINKS, is_flat=True)
+        if index.url and not _hashes(files):
+            # Only a hash would tell it from the same version on another index.
+            self.packages.bind(normalized(package["name"]), marker, index)
         self.packages.lock_needs_index |= not has_local_wheel
         pin = f"=={package['version']}" if "version" in package else ""
         self._add_line(package["name"] + pin, files, marker)
@@ -275,10 +270,15 @@ class LockFile:
         self._add_line(text, files, marker)
 
     def _add_line(self, text: str, files: Sequence[Table], marker: str) -> None:
-        hashes = {file.get("hash", "") for file in files}
-        hashes.update(":".join(pair) for file in files for pair in file.get("hashes", {}).items())
-        options = [f" --hash={value}" for value in sorted(hashes) if value.startswith(_HASHES)]
+        options = [f" --hash={value}" for value in _hashes(files)]
         self.packages.locked.append(with_marker(text, marker) + "".join(options))
+
+
+def _hashes(files: Sequence[Table]) -> list[str]:
+    """Returns those hashes of the files that pip can check."""
+    hashes = {file.get("hash", "") for file in files}
+    hashes.update(":".join(pair) for file in files for pair in file.get("hashes", {}).items())
+    return [value for value in sorted(hashes) if value.startswith(_HASHES)]
 
 
 def _without_file_scheme(place: str) -> str:
@@ -327,4 +327,4 @@ class _UvGraph:
                 package = self._listed[position]
                 forks = package.get("resolution-markers", ()) if len(matches) > 1 else ()
                 marker = all_of(dependency.get("marker", ""), " or ".join(forks))
-                yield _Edge(position, extras, _decided(marker, self._chosen))
+                yield _Edge(position, extras, decided(marker, self._chosen))

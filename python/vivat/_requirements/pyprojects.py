@@ -15,6 +15,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from vivat._requirements import project_files
+from vivat._requirements.indexes import ProjectIndexes, Settings
 from vivat._requirements.installer import installed, normalized
 from vivat._requirements.requirement_lines import (
     LocalProject,
@@ -254,49 +255,44 @@ class Pyproject:
                 return file.parent
         raise usage(f"{self.file}: the workspace has no member {name!r}")
 
-    def add_indexes(self, packages: Packages, used: Collection[str]) -> None:
-        """Adds indexes and constraints. An explicit index counts only if its name is `used`."""
-        uv = {**table_at(self._workspace.tables, "tool.uv"), **table_at(self.tables, "tool.uv")}
-        places = [("--find-links", place) for place in uv.get("find-links", ())]
-        for key in ("index-url", "extra-index-url"):
-            places += [(f"--{key}", url) for url in as_list(uv.get(key, []))]
-        for index in [*uv.get("index", ()), *self._poetry.get("source", ())]:
-            is_explicit = index.get("explicit") or index.get("priority") == "explicit"
-            if "url" in index and (not is_explicit or index.get("name") in used):
-                option = "--index-url" if index.get("default") else "--extra-index-url"
-                is_flat = index.get("format") == "flat"
-                places.append(("--find-links" if is_flat else option, index["url"]))
+    def add_indexes(self, packages: Packages, chosen: Sequence[str]) -> None:
+        """Adds indexes and constraints, for these extras and groups."""
+        settings = []
+        for project in dict.fromkeys([self, self._workspace]):
+            settings.append(Settings(project.file, project.tables.get("tool", {})))
+            if (file := project.file.with_name("uv.toml")).is_file():
+                settings.append(Settings(file, {"uv": read_toml(file)}))
+        ProjectIndexes(packages, settings, self._with_included(chosen)).add()
 
-        for option, place in places:
-            if "://" not in place and option == "--find-links":
-                owner = self if (self.file.parent / place).exists() else self._workspace
-                place = packages.send(existing(owner.file.parent / place, str(self.file)))
-            packages.add_option(f"{option} {place}")
-        if uv.get("no-index"):
-            packages.add_option("--no-index")
+        uv = {**table_at(self._workspace.tables, "tool.uv"), **table_at(self.tables, "tool.uv")}
         for line in uv.get("constraint-dependencies", ()):
             packages.constraints.append(checked(line, str(self.file)).text)
-
-        differences = []
-        if any(used) or any(option == "--extra-index-url" for option, _ in places):
-            differences.append("takes a higher version from any index, also for a private package")
         if uv.get("override-dependencies"):
-            differences.append("ignores override-dependencies")
-        if differences:
-            text = f"{self.file}: pip {', and '.join(differences)}; name the lock file instead"
+            text = f"{self.file}: pip ignores override-dependencies; name the lock file instead"
             packages.add_remark("package-sources", text)
+
+    def _with_included(self, chosen: Sequence[str]) -> list[str]:
+        """Returns these extras and groups, and all that they include."""
+        names = list(chosen)
+        # The list grows while it is read.
+        for name in names:
+            for kind in (_EXTRA, _GROUP):
+                for text, _ in self._lists.get((kind, name), ()):
+                    requirement = checked(text, str(self.file))
+                    if requirement.name == (self.name or "self"):
+                        names += [extra for extra in requirement.extras if extra not in names]
+        return names
 
 
 def dependency_lines(
     packages: Packages, project: Pyproject, choice: Choice, outer_marker: str = ""
 ) -> list[str]:
     """Returns the lines of a project's dependencies, and adds those that are local projects."""
-    lines, indexes = [], set()
+    lines = []
     for requirement, source in project.dependencies(choice):
         marker = all_of(outer_marker, requirement.marker, source.get("marker", ""))
         named = requirement.name + brackets(requirement.extras)
         url = source.get("url") or requirement.url
-        indexes.add(source.get("index") or source.get("source", ""))
         if place := source.get("path") or _local_path(url):
             path = existing(project.file.parent / place, str(project.file))
             if path.is_dir():
@@ -310,7 +306,7 @@ def dependency_lines(
         else:
             text = named + requirement.versions
         lines.append(with_marker(text, marker))
-    project.add_indexes(packages, indexes)
+    project.add_indexes(packages, choice.names)
     return lines
 
 
@@ -332,6 +328,7 @@ def add_project(packages: Packages, folder: Path, choice: Choice, marker: str) -
         return
     if project.is_dynamic():
         packages.has_dynamic_project = True
+        project.add_indexes(packages, choice.names)
         return
     if not choice.has_groups and (unknown := set(choice.names) - project.names()):
         packages.add_remark("package-sources", f"{project.file} has no extra {min(unknown)!r}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -12,6 +12,9 @@ from vivat._requirements.installer import normalized, without_passwords
 from vivat.errors import NotFound, usage
 
 Table = Mapping[str, Any]
+
+# The installer's page with `Packages.links`.
+LINKS = "links.html"
 
 _NAME = r"[A-Za-z0-9](?:[\w.-]*[A-Za-z0-9])?"
 _CLAUSE = r"(?:===|[=!~<>]=|[<>])\s*[\w*][\w.*+!-]*"
@@ -33,6 +36,12 @@ _DUAL = {"(": "((", ")": "))", "and": " or ", "or": ") and ("}
 # Texts of one kind. All members of a workspace may have the same cause.
 _REMARKS_MAX = 3
 _MEANT = {"=>": ">=", "=<": "<=", "^": ">=", "~": "~="}
+_TRUE, FALSE = "os_name != 'none'", "os_name == 'none'"
+_EXTRA = re.compile(r"""extra\s*(?P<sign>[=!]=)\s*['"](?P<name>[^'"]*)['"]""")
+_MEMBER = re.compile(
+    r"""['"](?P<name>[^'"]*)['"]\s*(?P<sign>not in|in)\s+(?:extras|dependency_groups)"""
+)
+_PYPI = re.compile(r"https://pypi\.(python\.)?org/simple/?")
 
 
 @dataclass
@@ -97,6 +106,17 @@ def negated(marker: str) -> str | None:
     return f"({''.join(parts)})" if parts else None
 
 
+def decided(marker: str, chosen: Collection[str]) -> str:
+    """Replaces the conditions on extras and groups, which pip does not know, by constants."""
+
+    def constant(found: re.Match[str]) -> str:
+        is_chosen = normalized(found["name"]) in chosen
+        return _TRUE if is_chosen == (found["sign"] in ("==", "in")) else FALSE
+
+    marker = _MEMBER.sub(constant, _EXTRA.sub(constant, marker))
+    return "" if marker == _TRUE else marker
+
+
 def as_list(value: Any) -> list[Any]:
     """Returns the alternatives of a setting that may have one or several."""
     return value if isinstance(value, list) else [value]
@@ -129,6 +149,22 @@ class LocalProject:
     marker: str
 
 
+@dataclass(frozen=True)
+class Index:
+    """A place with packages. An empty `url` stands for the worker's own indexes."""
+
+    url: str
+    # It is one folder or page with the files of all its packages.
+    is_flat: bool = False
+    # The statuses other than 404 with which it says that it lacks a package.
+    absent_codes: tuple[int, ...] = ()
+
+    @staticmethod
+    def from_url(url: str, absent_codes: Iterable[int] = ()) -> Index:
+        """Returns the index at a URL. PyPI becomes the worker's index, which may be a mirror."""
+        return Index("" if _PYPI.fullmatch(url) else url, absent_codes=tuple(absent_codes))
+
+
 @dataclass
 class Packages:
     """All that pip gets. Paths in the lines are those inside the installer."""
@@ -144,6 +180,10 @@ class Packages:
     options: list[str] = field(default_factory=list)
     # The addresses of the files that lock files name, unless they are on PyPI.
     links: list[str] = field(default_factory=list)
+    # Patterns for the names of packages, each with a marker and the only index that may serve it.
+    bound: list[tuple[str, str, Index]] = field(default_factory=list)
+    # Any other package comes from the first of these lists that has it, or else from pip's indexes.
+    preferred: list[list[Index]] = field(default_factory=list)
     # Whether a locked package needs an index, if only to be built.
     lock_needs_index: bool = False
     # The lines of local projects, with the projects' names.
@@ -178,6 +218,16 @@ class Packages:
         if line not in self.options:
             self.options.append(line)
 
+    def bind(self, name: str, marker: str, index: Index) -> None:
+        """Lets only this index serve a package, where the marker holds."""
+        if (name, marker, index) not in self.bound:
+            self.bound.append((name, marker, index))
+
+    def prefer(self, indexes: list[Index]) -> None:
+        """Lets these indexes serve all that they have, unless earlier ones have it."""
+        if indexes not in self.preferred:
+            self.preferred.append(indexes)
+
     def add_remark(self, kind: str, text: str) -> None:
         """Adds a text to the remark of its kind."""
         earlier = self.remarks.get(kind, "")
@@ -186,7 +236,10 @@ class Packages:
 
     def text(self) -> str:
         """Returns all lines and addresses."""
-        return "\n".join(self.lines + self.locked + self.constraints + self.options + self.links)
+        urls = [index.url for _, _, index in self.bound]
+        urls += [index.url for indexes in self.preferred for index in indexes]
+        lines = self.lines + self.locked + self.constraints + self.options
+        return "\n".join(lines + self.links + urls)
 
     def contents(self) -> list[bytes]:
         """Returns all that leaves this machine."""

@@ -20,15 +20,17 @@ import sys
 import zipfile
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from dataclasses import asdict
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Union
 
-from vivat._requirements import installer, package_versions
+from vivat._requirements import installer, package_versions, pip_with_rules
 from vivat._requirements.project_files import is_project
 from vivat._requirements.pyprojects import Choice, add_project
 from vivat._requirements.requirement_files import Reader, split_path
 from vivat._requirements.requirement_lines import (
+    LINKS,
     Packages,
     all_of,
     brackets,
@@ -171,9 +173,16 @@ def pack(packages: Packages, needed: Iterable[str], archive: Path) -> None:
     files, options = dict(packages.files), list(packages.options)
     if packages.links:
         anchors = (f'<a href="{html.escape(link)}"></a>\n' for link in packages.links)
-        files["links.html"] = f"<!DOCTYPE html>\n{''.join(anchors)}".encode()
-        options.append("--find-links ./links.html")
+        files[LINKS] = f"<!DOCTYPE html>\n{''.join(anchors)}".encode()
+        options.append(f"--find-links ./{LINKS}")
     files["constraints.txt"] = "\n".join(packages.constraints).encode()
+    batches = list(_batches(packages))
+    if _needs_rules(packages):
+        rules = {"bound": packages.bound, "preferred": packages.preferred}
+        files[pip_with_rules.RULES] = json.dumps(rules, default=asdict).encode()
+        files["pip.py"] = pkgutil.get_data("vivat._requirements", "pip_with_rules.py") or b""
+        for batch in batches:
+            batch["flags"] = [*batch["flags"], pip_with_rules.FLAG]
 
     # Jobs that differ only in what they need share an installation if the user has named that.
     certain = {found.name for found in packages.named() if not found.marker}
@@ -183,7 +192,7 @@ def pack(packages: Packages, needed: Iterable[str], archive: Path) -> None:
         "python": sys.version_info[:2],
         "names": names(packages) or list(choices),
         "options": options,
-        "batches": list(_batches(packages)),
+        "batches": batches,
         "needed": choices,
         "executables": packages.executables,
     }
@@ -192,6 +201,20 @@ def pack(packages: Packages, needed: Iterable[str], archive: Path) -> None:
     with zipfile.ZipFile(archive, "w") as packed:
         for inner, content in files.items():
             packed.writestr(zipfile.ZipInfo(inner), content)
+
+
+def _needs_rules(packages: Packages) -> bool:
+    """Returns false if pip's options leave it only the index that all rules name."""
+    indexes = [index for _, _, index in packages.bound]
+    indexes += [index for preferred in packages.preferred for index in preferred]
+    for index in indexes:
+        if index.url == LINKS:
+            is_alone = not packages.lock_needs_index
+        else:
+            is_alone = packages.options == ([f"--index-url {index.url}"] if index.url else [])
+        if not is_alone:
+            return True
+    return False
 
 
 def _choices(name: str) -> list[str]:
@@ -279,8 +302,12 @@ def _install_here(archive: Path) -> Path:
     digest = hashlib.sha256(os.fsencode(sys.executable) + archive.read_bytes()).hexdigest()
     place = Path(cache) if os.path.isabs(cache) else Path.home() / ".cache"
     place /= f"vivat/environments/client-{digest}"
-    place.mkdir(parents=True, exist_ok=True)
-    (place / "lock").touch()
+    # `parents=True` would give the folders above it the mode of the umask.
+    for folder in reversed([place, *place.parents]):
+        if not folder.is_dir():
+            folder.mkdir(0o700, exist_ok=True)
+    place.chmod(0o700)
+    (place / "lock").touch(0o600)
     if (place / installer.FOLDER).exists():
         return place / installer.FOLDER
 
