@@ -152,14 +152,17 @@ def test_result_is_an_input_also_without_rows(cluster: vivat.Cluster) -> None:
     cluster.remove("verbs-out")
 
 
-def test_result_whose_lines_name_files_still_stands_for_them(cluster: vivat.Cluster) -> None:
+def test_result_whose_lines_name_files_is_read_as_it_is(cluster: vivat.Cluster) -> None:
     Path("a.txt").write_text("ant\n")
-    names = cluster.items(["a.txt"]).save("vivat://verbs-names")
-    with pytest.warns(vivat.Remark, match="names an input, like a.txt"):
-        assert cluster.files(names).collect(reducers=1) == ["ant"]
-    Path("a.txt").unlink()
-    assert cluster.files(names).collect(reducers=1) == ["a.txt"]
+    lines = ["*.txt", "a.txt", Path("a.txt").absolute().as_uri()]
+    names = cluster.items(lines).save("vivat://verbs-names")
+    assert sorted(cluster.files(names).collect(reducers=1)) == lines
+    assert "ant" not in cluster.run("word-count", names, reducers=1).text().split()
     cluster.remove("verbs-names")
+
+    names = cluster.items(["a.txt"]).save("names")
+    assert cluster.files(names).collect(reducers=1) == ["a.txt"]
+    assert cluster.files(names.lines()).collect(reducers=1) == ["ant"]
 
 
 def test_first_record_of_a_text_result_is_no_header(cluster: vivat.Cluster) -> None:

@@ -22,7 +22,6 @@ from vivat._client.command import (
 from vivat._client.progress import Progress
 from vivat._client.queries import names_table
 from vivat._client.result_inputs import (
-    listed_inputs,
     place_of,
     refuse_copies,
     refuse_lines,
@@ -482,8 +481,6 @@ def _format(program: Path) -> str | None:
 
 
 def _names(inputs: Any) -> list[str]:
-    if isinstance(inputs, Result) and (listed := listed_inputs(inputs)):
-        return listed
     one = isinstance(inputs, (str, os.PathLike, Result))
     return [
         place_of(name) if isinstance(name, Result) else os.fspath(name)

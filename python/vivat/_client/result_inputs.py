@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import glob
 import os
 import re
 import warnings
@@ -21,9 +20,6 @@ from vivat.errors import NotFound, Remark, VivatError, usage
 from vivat.result import Result
 
 _UNKNOWN_COLUMN = re.compile(r"there is no column `(?:\w+\.)?([^`]+)`")
-_URL = re.compile(r"[a-z][a-z0-9]*://\S+")
-# Names are passed on a command line, which cannot be longer.
-_NAMES_BYTES_MAX = 2 << 20
 
 
 class Place(str):
@@ -54,29 +50,6 @@ def with_access(names: Iterable[str], options: Mapping[str, Any]) -> dict[str, A
     """Returns the options with the secrets that open the results among these inputs."""
     needed = (name.result._access for name in names if isinstance(name, Place))
     return merged(only_secrets(*needed), options)
-
-
-def listed_inputs(result: Result) -> list[str]:
-    """Returns the lines of a result if each names an input. Release 0.4.0 read those inputs."""
-    names, size = [], 0
-    for line in result._plain_lines():
-        size += len(line)
-        if size > _NAMES_BYTES_MAX or not _names_input(line):
-            return []
-        names.append(line)
-    if names:
-        text = (
-            f"each line of the result names an input, like {names[0]}, so those inputs are read; "
-            "pass result.lines() to say so, or use vivat.items(result) for the lines themselves"
-        )
-        warnings.warn(Remark(text, "result-of-names"), stacklevel=user_depth())
-    return names
-
-
-def _names_input(line: str) -> bool:
-    if _URL.fullmatch(line) or os.path.exists(line):
-        return True
-    return "\0" not in line and any(glob.iglob(line))
 
 
 def lacks_header(result: Result) -> bool:
