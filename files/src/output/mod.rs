@@ -60,6 +60,7 @@ use std::sync::Arc;
 
 use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::dataset::part_name;
 use vivat_shared::details::UndeletedFiles;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::shown::shown;
@@ -236,7 +237,8 @@ impl Output {
 
     /// Begins a part. It is durable when it is finished.
     pub fn create_part(&self, part: Part) -> Result<Box<dyn StagedFile>, FailureCause> {
-        let created = self.store.create(&self.part_key(part));
+        let name = part_name(part.partition) + self.layout.suffix();
+        let created = self.store.create(&self.part_key(part), &name);
         created.map_err(|error| self.cause(&error))
     }
 

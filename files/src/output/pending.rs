@@ -76,7 +76,7 @@ impl PendingFiles {
         } else {
             format!("{}/{}", self.key, self.created)
         };
-        self.open = Some(self.staging.create(&key)?);
+        self.open = Some(self.staging.create(&key, &name)?);
         self.current
             .push(ResultFile::new(name, Source::Pending(key)));
         Ok(())

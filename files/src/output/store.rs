@@ -277,8 +277,9 @@ pub(super) trait Staging: Debug + Send + Sync {
     /// Returns false if the store cannot hold a file of this name.
     fn allows(&self, name: &str) -> bool;
 
-    /// Begins a staged file. A pending one is durable only after [`Self::write_journal`].
-    fn create(&self, key: &str) -> io::Result<Box<dyn StagedFile>>;
+    /// Begins a staged file that will have this `name` in the result. A pending one is durable only
+    /// after [`Self::write_journal`].
+    fn create(&self, key: &str, name: &str) -> io::Result<Box<dyn StagedFile>>;
 
     /// Makes `files` durable, and then writes or replaces a journal.
     fn write_journal(&self, key: &str, json: &[u8], files: &[String]) -> io::Result<()>;

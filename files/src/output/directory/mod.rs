@@ -23,6 +23,7 @@ mod part;
 mod partitions;
 pub(super) mod probe;
 mod publish;
+mod replaced;
 mod rights;
 mod table;
 mod tree;
@@ -46,13 +47,14 @@ use vivat_shared::threads;
 pub use self::calls::{is_mount_point, rename_no_replace};
 pub use self::mount::PlanTrace;
 use self::part::PartFile;
+use self::replaced::NewFile;
 pub use self::rights::copy_rights;
 pub(super) use self::table::LocalTable;
 use super::faults::{point, step};
 use super::part::Part;
 use super::store::{Change, Contents, Layout, StagedFile, Staging, Store, Swap};
 use super::{Abilities, Gate, Owner};
-use crate::results::{PENDING, ResultFile};
+use crate::results::{MANIFEST, PENDING, ResultFile};
 
 /// What the keys of the files in the staging directory begin with.
 const STAGING: &str = "_staging/";
@@ -188,9 +190,9 @@ impl Directory {
         }
     }
 
-    fn create_pending(&self, path: &Path) -> io::Result<File> {
+    fn create_pending(&self, path: &Path, name: &str) -> io::Result<NewFile> {
         step("pending-create")?;
-        File::create(path)
+        self.create_staged(path, name)
             .or_else(|_no_folder| {
                 self.require_trace()?;
                 let is_first = !self.pending().is_dir();
@@ -200,7 +202,7 @@ impl Directory {
                 if is_first {
                     self.durability.sync(&self.parent)?;
                 }
-                File::create(path)
+                self.create_staged(path, name)
             })
             .map_err(at(&self.pending()))
     }
@@ -212,20 +214,23 @@ impl Staging for Directory {
             .all(|component| component.len() <= NAME_BYTES_MAX)
     }
 
-    fn create(&self, key: &str) -> io::Result<Box<dyn StagedFile>> {
+    fn create(&self, key: &str, name: &str) -> io::Result<Box<dyn StagedFile>> {
         let path = self.staged_path(key)?;
         if key.starts_with(PENDING) {
-            return Ok(Box::new(self.create_pending(&path)?));
+            return Ok(Box::new(self.create_pending(&path, name)?));
         }
         self.begin()?;
-        Ok(Box::new(PartFile::create(&path, self.durability)?))
+        point("part-create")?;
+        let file = self.create_staged(&path, name)?.file;
+        Ok(Box::new(PartFile::new(file, &path, self.durability)))
     }
 
     fn write_journal(&self, key: &str, json: &[u8], files: &[String]) -> io::Result<()> {
         let path = self.staged_path(key)?;
         let new = path.with_extension("new");
         let write = || {
-            self.create_pending(&new)?.write_all(json)?;
+            // It has the names that the manifest will have.
+            self.create_pending(&new, MANIFEST)?.write_all(json)?;
             let mut paths = files
                 .iter()
                 .map(|key| self.staged_path(key))

@@ -34,10 +34,9 @@ pub(super) struct PartFile {
 }
 
 impl PartFile {
-    pub(super) fn create(path: &Path, durability: Durability) -> io::Result<Self> {
-        point("part-create")?;
-        Ok(Self {
-            file: Arc::new(File::create(path)?),
+    pub(super) fn new(file: File, path: &Path, durability: Durability) -> Self {
+        Self {
+            file: Arc::new(file),
             folder: path.parent().unwrap_or(path).to_owned(),
             durability,
             sync_bytes: match durability {
@@ -46,7 +45,7 @@ impl PartFile {
             },
             unsynced_bytes: 0,
             early: None,
-        })
+        }
     }
 
     /// Makes all written bytes durable.
@@ -144,6 +143,10 @@ mod tests {
 
     const PIECE: &[u8] = b"a line of the part\n";
 
+    fn create(path: &Path, durability: Durability) -> PartFile {
+        PartFile::new(File::create(path).unwrap(), path, durability)
+    }
+
     /// Writes until an early sync has begun. Returns how many pieces that took.
     fn write_until_synced(part: &mut PartFile) -> usize {
         let deadline = Instant::now() + Duration::from_secs(30);
@@ -162,7 +165,7 @@ mod tests {
     fn part_that_is_synced_while_it_is_written_has_every_byte_in_order() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("part");
-        let mut part = PartFile::create(&path, Durability::SyncedEarly).unwrap();
+        let mut part = create(&path, Durability::SyncedEarly);
         let mut pieces = 0;
         for _ in 0..3 {
             pieces += write_until_synced(&mut part);
@@ -177,7 +180,7 @@ mod tests {
     fn early_sync_that_fails_fails_the_part() {
         // The output is temporary, so that the last sync does nothing and cannot fail.
         // This device takes every byte but cannot be synced.
-        let mut part = PartFile::create(Path::new("/dev/null"), Durability::Temporary).unwrap();
+        let mut part = create(Path::new("/dev/null"), Durability::Temporary);
         write_until_synced(&mut part);
         part.write_all(PIECE).unwrap();
         assert!(part.sync().is_err());
@@ -194,7 +197,7 @@ mod tests {
             (large, Durability::Synced, false),
         ] {
             let path = directory.path().join("part");
-            let mut part = PartFile::create(&path, durability).unwrap();
+            let mut part = create(&path, durability);
             part.write_all(&vec![b'x'; bytes]).unwrap();
             let case = (bytes, durability);
             assert_eq!(part.early.is_some(), expected, "{case:?}");

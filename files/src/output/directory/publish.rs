@@ -4,16 +4,17 @@
 //! the attempt dies, and readers miss no file at any time.
 
 use std::collections::{BTreeSet, HashMap};
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::lchown;
+use std::os::unix::fs::{DirBuilderExt, lchown};
 use std::path::{Path, PathBuf};
 
 use vivat_shared::details::UndeletedFiles;
 
 use super::calls::{create_empty, exchange, hard_link, look_up_again, rename_no_replace};
 use super::listing::tree_contents;
-use super::rights::{copy_rights, inherited_group};
+use super::replaced::Replaced;
+use super::rights::{OWNER, copy_rights, inherited_group};
 use super::tree::{empty_by_list, link_others};
 use super::{Directory, at, if_present};
 use crate::output::Manifest;
@@ -36,6 +37,12 @@ impl Directory {
         change.manifest.write(&tree, self.durability)?;
         point("success-write")?;
         create_empty(&tree.join(SUCCESS))?;
+        for marker in [MANIFEST, SUCCESS] {
+            if let Some(replaced) = self.replaced(marker) {
+                // The folder of a query has no manifest.
+                if_present(replaced.pass_rights(&tree.join(marker), None))?;
+            }
+        }
         point("output-show")?;
 
         let _lock = self.lock()?;
@@ -77,7 +84,12 @@ impl Directory {
         let tree = self
             .staging()
             .join(format!("tree-{:016x}", rand::random::<u64>()));
-        fs::create_dir(&tree)?;
+        let mut builder = DirBuilder::new();
+        if self.target.is_dir() {
+            // It gets the rights of the output when all its folders have theirs.
+            builder.mode(OWNER);
+        }
+        builder.create(&tree)?;
         Ok(tree)
     }
 
@@ -89,18 +101,28 @@ impl Directory {
         for part in &mut manifest.parts {
             let staged = self.staged_path(&part.key.take().unwrap_or_default())?;
             self.link(&staged, tree, &part.name)?;
+            if let Some(replaced) = self.replaced(&part.name) {
+                replaced.pass_rights(&tree.join(&part.name), None)?;
+            }
         }
         let mut groups = HashMap::new();
         for file in manifest.named_files_mut() {
             self.link(&self.path_of(file)?, tree, &file.name)?;
+            if file.at.take().is_none() {
+                continue;
+            }
+            let replaced = self.replaced(&file.name);
             // A staged file has the group of the output, but its own folder may give another.
-            if file.at.take().is_some()
+            if !replaced.as_ref().is_some_and(Replaced::keeps_group)
                 && let Some((folder, _)) = file.name.rsplit_once('/')
                 && let Some(group) = groups
                     .entry(folder.to_owned())
                     .or_insert_with(|| inherited_group(&self.target.join(folder)))
             {
                 let _not_a_member = lchown(tree.join(&file.name), None, Some(*group));
+            }
+            if let Some(replaced) = replaced {
+                replaced.pass_rights(&tree.join(&file.name), file.mode)?;
             }
         }
         point("files-linked")?;

@@ -11,14 +11,14 @@ use rustix::fs::{XattrFlags, getxattr, removexattr, setxattr};
 
 use super::Directory;
 
-const ACCESS_ACL: &str = "system.posix_acl_access";
+pub(super) const ACCESS_ACL: &str = "system.posix_acl_access";
 const DEFAULT_ACL: &str = "system.posix_acl_default";
 /// Room for a thousand entries.
 const ACL_BYTES_MAX: usize = 8 << 10;
 
-const OWNER: u32 = 0o700;
-const GROUP: u32 = 0o070;
-const OTHERS: u32 = 0o007;
+pub(super) const OWNER: u32 = 0o700;
+pub(super) const GROUP: u32 = 0o070;
+pub(super) const OTHERS: u32 = 0o007;
 const WRITE: u32 = 0o222;
 const SET_GROUP_ID: u32 = 0o2000;
 
@@ -78,18 +78,27 @@ fn copy_access(old: &Path, found: &Metadata, new: &Path, mut mode: u32) {
         copy_acl(old, DEFAULT_ACL, new);
     }
     if !has_group && !has_acl {
-        // Another group gets no more than everybody had.
-        mode &= !GROUP | ((mode & OTHERS) << 3);
+        mode = for_other_group(mode);
     }
     let _has_no_modes = fs::set_permissions(new, Permissions::from_mode(mode));
 }
 
+/// Returns a mode in which another group gets no more than everybody had.
+pub(super) fn for_other_group(mode: u32) -> u32 {
+    mode & (!GROUP | ((mode & OTHERS) << 3))
+}
+
+pub(super) fn read_acl(path: &Path, name: &str) -> Option<Vec<u8>> {
+    let mut acl = [0_u8; ACL_BYTES_MAX];
+    let bytes = getxattr(path, name, &mut acl[..]).ok()?;
+    Some(acl[..bytes].to_vec())
+}
+
 /// Returns true if `new` has such an ACL afterwards.
 fn copy_acl(old: &Path, name: &str, new: &Path) -> bool {
-    let mut acl = [0_u8; ACL_BYTES_MAX];
-    let Ok(bytes) = getxattr(old, name, &mut acl[..]) else {
+    let Some(acl) = read_acl(old, name) else {
         let _has_inherited_none = removexattr(new, name);
         return false;
     };
-    setxattr(new, name, &acl[..bytes], XattrFlags::empty()).is_ok()
+    setxattr(new, name, &acl, XattrFlags::empty()).is_ok()
 }

@@ -179,7 +179,12 @@ impl TableFolder for LocalTable {
     }
 
     fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        self.write_whole(name, bytes, |new, path| fs::rename(new, path))
+        self.write_whole(name, bytes, |new, path| {
+            if let Some(replaced) = self.directory.replaced(name) {
+                replaced.pass_rights(new, None)?;
+            }
+            fs::rename(new, path)
+        })
     }
 }
 
@@ -188,7 +193,7 @@ impl Staging for LocalTable {
         self.directory.allows(name)
     }
 
-    fn create(&self, key: &str) -> io::Result<Box<dyn StagedFile>> {
+    fn create(&self, key: &str, _: &str) -> io::Result<Box<dyn StagedFile>> {
         Ok(Box::new(self.create_file(key)?))
     }
 

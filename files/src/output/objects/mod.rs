@@ -235,7 +235,7 @@ impl Staging for Objects {
             .is_ok_and(|object| object.path.as_ref().len() <= KEY_BYTES_MAX)
     }
 
-    fn create(&self, key: &str) -> io::Result<Box<dyn StagedFile>> {
+    fn create(&self, key: &str, _: &str) -> io::Result<Box<dyn StagedFile>> {
         Ok(Box::new(ObjectPart::new(
             self.object(key)?,
             self.waiting.clone(),
@@ -243,7 +243,7 @@ impl Staging for Objects {
     }
 
     fn write_journal(&self, key: &str, json: &[u8], _: &[String]) -> io::Result<()> {
-        let mut object = self.create(key)?;
+        let mut object = self.create(key, key)?;
         object.write_all(json)?;
         object.finish().map(drop)
     }

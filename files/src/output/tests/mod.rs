@@ -6,6 +6,7 @@ mod file_systems;
 mod job;
 mod late;
 mod model;
+mod modes;
 mod mounts;
 mod place;
 mod stores;
