@@ -74,6 +74,9 @@ pub trait LogUpkeep {
         version: u64,
         keeps: &mut dyn FnMut(&Transaction) -> bool,
     ) -> io::Result<()>;
+    /// Returns the columns that a ledger has of a source without their example values, or `None` if
+    /// they have none. Releases up to 0.7.0 stored such values.
+    fn without_examples(&self, columns: &[u8]) -> io::Result<Option<Vec<u8>>>;
     /// Writes a next version that changes nothing. Returns false if its number is taken.
     fn commit_empty(&self) -> io::Result<bool>;
 }

@@ -216,3 +216,16 @@ def test_erased_value_leaves_the_log_of_a_quiet_table(has_checkpoint: bool) -> N
     assert "ann@" not in str(parquet.read_table(LOG / f"{1:020}.checkpoint.parquet").to_pylist())
     assert [entry["operation"] for entry in deltalake.DeltaTable(TABLE).history()] == ["VACUUM END"]
     assert rows(1) == rows() == [2]
+
+
+def test_ledger_has_no_value_of_the_loaded_rows() -> None:
+    values = ["17.03.1984", "5.432,10", "Ingrid", "4/3/84"]
+    rows = '17.03.1984,"5.432,10",Ingrid,4/3/84\n18.05.1990,"3.077,20",7,5/6/90\n'
+    Path("a.csv").write_text(f"born,pay,code,day\n{rows}")
+    sql(*LOAD)
+    (ledger,) = TABLE.glob("_vivat/loads/*")
+    (source,) = json.loads(ledger.read_text())["ledger"]["sources"]
+    packed = pa.BufferReader(bytes.fromhex(source["columns"]))
+    stored = pa.CompressedInputStream(packed, "zstd").read()
+    assert b"born" in stored
+    assert [value for value in values if value.encode() in stored] == []

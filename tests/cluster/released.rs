@@ -174,11 +174,17 @@ fn move_ledger(path: &Path, folder: &Path) {
 
 /// Adds a file to the input of a recorded load, runs the load again, and returns the table's rows.
 fn load_another_file(name: &str, text: &str, query: &str) -> String {
+    load_after(name, text, query, |_| ())
+}
+
+/// Does the same, after `prepare` has had the folder.
+fn load_after(name: &str, text: &str, query: &str, prepare: impl FnOnce(&Path)) -> String {
     let dir = copy_with_times(name);
     let folder = dir.path().canonicalize().expect("it exists");
     for ledger in files::below(&folder.join("table/_vivat/loads")) {
         move_ledger(&ledger, &folder);
     }
+    prepare(&folder);
     each::write(&folder, "raw/new.csv", text);
     let sql = |flags: &str, query: &str| {
         let output = crate::harness::vivat(
@@ -211,6 +217,25 @@ fn load_uses_the_types_that_an_older_release_has_remembered() {
     let query = "select ms / 1000 as seconds, cast(price as double) as price from raw";
     for name in ["types-0.5.0", "types-0.6.0", "types-0.7.0"] {
         let rows = load_another_file(name, "ms;price\n900;1.200\n", query);
+        let expected = "seconds,price\n0.90000,1200.0\n1.50050,1234.5\n";
+        assert_eq!(rows, expected, "{name}");
+    }
+}
+
+#[test]
+fn vacuum_rewrites_the_ledger_of_an_older_release_once_and_keeps_its_types() {
+    let query = "select ms / 1000 as seconds, cast(price as double) as price from raw";
+    for name in ["types-0.5.0", "types-0.6.0", "types-0.7.0"] {
+        let rows = load_after(name, "ms;price\n900;1.200\n", query, |folder| {
+            let ledger = files::below(&folder.join("table/_vivat/loads")).remove(0);
+            for (ending, is_rewritten) in [(" dry run", false), ("", true), ("", false)] {
+                let before = fs::read(&ledger).unwrap();
+                let statement = format!("vacuum 'table'{ending}");
+                let output = crate::harness::vivat(folder, None, &["sql", &statement]);
+                assert!(output.status.success(), "{}", describe(&output));
+                assert_eq!(fs::read(&ledger).unwrap() != before, is_rewritten, "{name}");
+            }
+        });
         let expected = "seconds,price\n0.90000,1200.0\n1.50050,1234.5\n";
         assert_eq!(rows, expected, "{name}");
     }

@@ -9,6 +9,7 @@ mod notation;
 mod number;
 pub mod number_key;
 mod plain;
+mod stand_ins;
 mod time;
 mod values;
 

@@ -9,7 +9,7 @@ use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::notation::{Amount, date_pattern};
 use super::plain::PlainValues;
-use super::{ColumnType, Notation, ValueKind, is_missing, means_missing};
+use super::{ColumnType, Notation, ValueKind, is_missing, means_missing, stand_ins};
 
 /// A column is ordinary text once it has this many more texts than numbers or dates.
 const STRAYS_AHEAD_MAX: u64 = 8;
@@ -83,8 +83,20 @@ fn keep_first(first: &mut Option<String>, text: Option<&str>) {
     }
 }
 
+/// Does the same for an example, but a real value takes the place of its own stand-in.
+fn keep_example(first: &mut Option<String>, later: Option<&str>, stand_in: fn(&str) -> String) {
+    first.take_if(|first| later.is_some_and(|later| *first == stand_in(later)));
+    keep_first(first, later);
+}
+
+/// Replaces an example with its stand-in. Returns true if that is another text.
+fn forget(example: &mut Option<String>, stand_in: fn(&str) -> String) -> bool {
+    let made_up = example.as_deref().map(stand_in);
+    std::mem::replace(example, made_up) != *example
+}
+
 /// Returns true for a number, and for a code like `0042`.
-fn is_like_number(field: &str) -> bool {
+pub(super) fn is_like_number(field: &str) -> bool {
     let text = field.trim_ascii();
     text.ends_with(|last: char| last.is_ascii_digit())
         && text
@@ -155,12 +167,39 @@ impl Values {
         self.plain.merge(later.plain);
         self.count += later.count;
         keep_first(&mut self.missing_word, later.missing_word.as_deref());
+        keep_example(
+            &mut self.padded,
+            later.padded.as_deref(),
+            stand_ins::of_padded,
+        );
         if let Some(field) = &later.padded {
             self.add_padded(field);
         }
         if let Some(others) = &later.others {
             self.others.get_or_insert_default().merge(others);
         }
+    }
+
+    /// Replaces each example with a made-up value in the same notation, which may be stored.
+    /// Returns true if there was a real one.
+    pub fn forget_examples(&mut self) -> bool {
+        let mut had_any = forget(&mut self.padded, stand_ins::of_padded);
+        if let Some(others) = &mut self.others {
+            had_any |= forget(&mut others.stray, stand_ins::of_stray);
+            let misfits = others
+                .readings
+                .iter_mut()
+                .map(|reading| &mut reading.misfit);
+            let examples = [
+                &mut others.readable,
+                &mut others.ambiguous,
+                &mut others.unclear_date,
+            ];
+            for example in misfits.chain(examples) {
+                had_any |= forget(example, stand_ins::of_value);
+            }
+        }
+        had_any
     }
 
     /// Returns true if the column is text only for lack of values that tell another type.
@@ -307,11 +346,20 @@ impl OtherValues {
     fn merge(&mut self, later: &Self) {
         for (reading, later) in self.readings.iter_mut().zip(&later.readings) {
             reading.values.merge(later.values);
-            keep_first(&mut reading.misfit, later.misfit.as_deref());
+            keep_example(
+                &mut reading.misfit,
+                later.misfit.as_deref(),
+                stand_ins::of_value,
+            );
         }
-        keep_first(&mut self.readable, later.readable.as_deref());
-        keep_first(&mut self.unclear_date, later.unclear_date.as_deref());
-        keep_first(&mut self.stray, later.stray.as_deref());
+        for (first, later) in [
+            (&mut self.readable, &later.readable),
+            (&mut self.unclear_date, &later.unclear_date),
+            (&mut self.ambiguous, &later.ambiguous),
+        ] {
+            keep_example(first, later.as_deref(), stand_ins::of_value);
+        }
+        keep_example(&mut self.stray, later.stray.as_deref(), stand_ins::of_stray);
         later
             .ambiguous
             .iter()

@@ -124,7 +124,7 @@ impl Header {
         self.missing.retain(|_, file| !file.is_empty());
     }
 
-    /// Returns what a later load needs. Examples of plain texts are left out: they may name people.
+    /// Returns what a later load needs. Of a column of plain texts, that is only its type.
     pub(super) fn remembered(&self) -> Self {
         let mut kept = Self::default();
         for (name, values) in &self.columns {
@@ -141,6 +141,10 @@ impl Header {
             };
         }
         kept
+    }
+
+    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut Values> {
+        self.columns.iter_mut().map(|(_, values)| values)
     }
 
     pub(super) fn values(&self, name: &str) -> Option<&Values> {

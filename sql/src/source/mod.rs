@@ -71,6 +71,7 @@ pub(crate) use self::overrides::{Guess, ScanRules, TextReason};
 pub(crate) use self::own::OwnTable;
 pub(crate) use self::pass::{Depth, Inspection, Pass, Piece};
 pub(crate) use self::refusal::Refusal;
+pub(crate) use self::remembered::without_examples;
 pub(crate) use self::scan::{Access, Scan};
 pub(crate) use self::selection::Selection;
 pub(crate) use self::settings::Settings;

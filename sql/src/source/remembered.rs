@@ -3,6 +3,9 @@
 //! Unlike a plan, these bytes outlive a release. A test pins them, so a change to the types in
 //! them needs a new [`FORMAT_VERSION`]. The forms follow the other fields: release 0.6.0 ignores
 //! those bytes, and does not write them.
+//!
+//! They have no value of any row, because a `delete` would not remove it. Made-up values show the
+//! notation of a column, so earlier releases read it in the same way.
 
 use std::io;
 
@@ -30,13 +33,25 @@ pub(super) struct Remembered {
 
 impl Remembered {
     pub(super) fn new(findings: &Findings, folders: FolderValues) -> Self {
-        Self {
+        let mut remembered = Self {
             header: findings.header.remembered(),
             object: findings.object.clone(),
             stated: findings.footers.columns.clone(),
             folders,
             forms: findings.forms.remembered(),
+        };
+        remembered.forget_examples();
+        remembered
+    }
+
+    /// Returns true if there was any.
+    fn forget_examples(&mut self) -> bool {
+        let columns = self.header.values_mut().chain(self.object.values_mut());
+        let mut had_any = false;
+        for values in columns.chain(self.folders.values_mut()) {
+            had_any |= values.forget_examples();
         }
+        had_any
     }
 
     pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
@@ -102,6 +117,18 @@ impl Remembered {
     }
 }
 
+/// Encodes what an earlier release has remembered again, without its example values. Returns `None`
+/// if it has none, or another format.
+pub(crate) fn without_examples(packed: &[u8]) -> io::Result<Option<Vec<u8>>> {
+    let Some(mut remembered) = Remembered::decode(packed) else {
+        return Ok(None);
+    };
+    if !remembered.forget_examples() {
+        return Ok(None);
+    }
+    remembered.encode().map(Some)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -121,5 +148,19 @@ mod tests {
         assert_eq!(notation, Some(vivat_engine::scalar::Notation::DecimalComma));
         assert!(object.fields()[1].data_type().is_nested());
         assert_eq!(Vec::from_iter(stated.names()), ["id", "q"]);
+    }
+
+    #[test]
+    fn first_format_loses_its_values_and_keeps_its_notation() {
+        let has_value = |packed: &[u8]| {
+            String::from_utf8_lossy(&zstd::decode_all(packed).unwrap()).contains("1.234,50")
+        };
+        let cleaned = without_examples(FORMAT_1).unwrap().unwrap();
+        assert!(has_value(FORMAT_1) && !has_value(&cleaned));
+        assert_eq!(without_examples(&cleaned).unwrap(), None);
+
+        let header = Remembered::decode(&cleaned).unwrap().header;
+        let notation = header.values("p").unwrap().notation();
+        assert_eq!(notation, Some(vivat_engine::scalar::Notation::DecimalComma));
     }
 }

@@ -168,7 +168,9 @@ pub fn install() {
         preview: crate::sink::preview::first_rows,
     });
     vivat_programs::tables::question::install(build_question);
-    vivat_engine::delta_log::install(crate::delta::write::open);
+    vivat_engine::delta_log::install(|folder| {
+        crate::delta::write::open(folder, crate::source::without_examples)
+    });
     crate::task::batches::READER.install();
 }
 

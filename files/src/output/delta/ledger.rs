@@ -1,8 +1,8 @@
 //! The ledgers, which list the inputs that loads have read.
 //!
-//! A plan writes a ledger under a random id, and never changes it. The commit of the rows also sets
-//! a transaction id to that number. So the table's log says which ledger counts, and rows and
-//! inputs are recorded together or not at all.
+//! A plan writes a ledger under a random id, and its meaning never changes. The commit of the rows
+//! also sets a transaction id to that number. So the table's log says which ledger counts, and rows
+//! and inputs are recorded together or not at all.
 //!
 //! Release 0.4.0 reads these ledgers, and ignores the fields that it does not know. Its own lack
 //! them, so each such field has a default.
@@ -12,7 +12,7 @@ use std::{io, mem};
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use vivat_engine::delta_log::TableFolder;
+use vivat_engine::delta_log::{DeltaLog, TableFolder};
 
 use super::conflict::Conflict;
 
@@ -307,15 +307,31 @@ pub(super) fn name(id: i64) -> String {
 impl Ledger {
     /// Writes it under a new id, and returns that.
     pub(super) fn write(&self, folder: &dyn TableFolder) -> io::Result<i64> {
+        let id = rand::random_range(1..i64::MAX);
+        // Only an earlier try of this request can have taken a random name.
+        folder.put_new(&name(id), &self.encode()?).map(|_| id)
+    }
+
+    fn encode(&self) -> io::Result<Vec<u8>> {
         let ledger = serde_json::value::to_raw_value(self)?;
-        let stored = serde_json::to_vec(&Stored {
+        Ok(serde_json::to_vec(&Stored {
             format_version: FORMAT_VERSION,
             crc32c: crc32c::crc32c(ledger.get().as_bytes()),
             ledger: &ledger,
-        })?;
-        let id = rand::random_range(1..i64::MAX);
-        // Only an earlier try of this request can have taken a random name.
-        folder.put_new(&name(id), &stored).map(|_| id)
+        })?)
+    }
+
+    /// Returns its bytes without the example values that releases up to 0.7.0 stored, or `None` if
+    /// it has none. Loads read both forms alike, so one may replace the other at any time.
+    pub(super) fn without_examples(mut self, log: &dyn DeltaLog) -> io::Result<Option<Vec<u8>>> {
+        let mut had_any = false;
+        for source in &mut self.sources {
+            if let Some(columns) = log.without_examples(&source.columns().unwrap_or_default())? {
+                *source = Source::new(mem::take(&mut source.key), source.types_hash, &columns);
+                had_any = true;
+            }
+        }
+        had_any.then(|| self.encode()).transpose()
     }
 
     /// Returns `None` if there is no such ledger.

@@ -24,6 +24,9 @@ const LOG_FOLDER: &str = "_delta_log/";
 /// Readers of a change feed add these columns to those of the table.
 const CHANGE_FEED_COLUMNS: [&str; 3] = ["_change_type", "_commit_version", "_commit_timestamp"];
 
+/// Takes the example values out of a ledger's columns. The readers of files know their format.
+type CleanColumns = fn(&[u8]) -> io::Result<Option<Vec<u8>>>;
+
 pub(super) struct Log {
     pub(super) folder: Arc<dyn TableFolder>,
     pub(super) engine: DeltaEngine,
@@ -31,15 +34,17 @@ pub(super) struct Log {
     pub(super) snapshot: Option<SnapshotRef>,
     /// The properties as the log spells them.
     pub(super) stated: HashMap<String, String>,
+    pub(super) clean_columns: CleanColumns,
 }
 
 /// Returns the log in a folder, without reading it.
-pub(crate) fn open(folder: Arc<dyn TableFolder>) -> Box<dyn DeltaLog> {
+pub(crate) fn open(folder: Arc<dyn TableFolder>, clean_columns: CleanColumns) -> Box<dyn DeltaLog> {
     Box::new(Log {
         engine: DeltaEngine::new(Arc::new(FolderStorage::new(folder.clone()))),
         folder,
         snapshot: None,
         stated: HashMap::new(),
+        clean_columns,
     })
 }
 

@@ -44,6 +44,10 @@ struct Hint {
 }
 
 impl LogUpkeep for Log {
+    fn without_examples(&self, columns: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        (self.clean_columns)(columns)
+    }
+
     fn retention(&self) -> Result<Retention, String> {
         let snapshot = self.current().map_err(|error| error.to_string())?;
         if let Some(feature) = unknown_feature(snapshot) {

@@ -157,6 +157,21 @@ impl Object {
         }
     }
 
+    /// Returns the values of all fields, at any depth.
+    pub(in crate::source) fn values_mut(&mut self) -> Vec<&mut Values> {
+        let mut shapes: Vec<&mut Shape> = self.fields.iter_mut().map(|(_, shape)| shape).collect();
+        let mut found = Vec::new();
+        while let Some(shape) = shapes.pop() {
+            match shape {
+                Shape::Plain(values, _) => found.push(values),
+                Shape::Object(object) => found.extend(object.values_mut()),
+                Shape::List(item) => shapes.push(item),
+                Shape::Null | Shape::Mixed => {}
+            }
+        }
+        found
+    }
+
     /// Adds a key that has had no value.
     pub(in crate::source) fn add_key(&mut self, key: &str) {
         self.field(key);

@@ -107,6 +107,7 @@ impl DeltaTable {
                 continue;
             }
             self.delete(garbage.ledgers).map_err(failed)?;
+            self.clean_ledgers(&inventory).map_err(failed)?;
             let mut names = Vec::new();
             if let Some(old) = garbage.log {
                 report.log_files -= old.count();
@@ -130,6 +131,27 @@ impl DeltaTable {
             self.gate.pass()?;
         }
         self.store.remove_with_folders(names)
+    }
+
+    /// Removes the example values from the ledgers that stay. They may be those of deleted rows.
+    fn clean_ledgers(&self, inventory: &Inventory) -> io::Result<()> {
+        for id in inventory
+            .listed
+            .iter()
+            .filter_map(|entry| ledger_id(&entry.name))
+        {
+            let ledger = match Ledger::read(self.store.as_ref(), id) {
+                Ok(Some(ledger)) => ledger,
+                Err(error) if !ledger::is_lost(&error) => return Err(error),
+                // The load that needs it will tell the user.
+                Ok(None) | Err(_) => continue,
+            };
+            if let Some(bytes) = ledger.without_examples(inventory.log.as_ref())? {
+                self.gate.pass()?;
+                self.store.put(&ledger::name(id), &bytes)?;
+            }
+        }
+        Ok(())
     }
 
     /// Deletes data files. Returns false instead if a restore has begun that may need them.
