@@ -7,7 +7,7 @@ use vivat_shared::details::{
 use vivat_shared::view::{JobState, JobView};
 
 use crate::details::Remark;
-use crate::format::quoted;
+use crate::format::sql_line;
 use crate::quantity::counted;
 
 pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
@@ -44,15 +44,8 @@ fn undo_remark(job: &JobView) -> Option<Remark> {
 
 /// Names the command that returns the job's table to a version.
 pub(crate) fn undo(job: &JobView, before: u64) -> Remark {
-    let table = job.output.replace('\'', "''");
-    let statement = format!("restore '{table}' to version {before}");
-    // Double quotes are easier to read, but a shell still interprets these signs in them.
-    let argument = if statement.contains(['"', '$', '`', '\\', '!']) {
-        quoted(&statement)
-    } else {
-        format!("\"{statement}\"")
-    };
-    Remark::new("table-undo", format!("to undo it: vivat sql {argument}"))
+    let line = sql_line("restore", &job.output, &format!(" to version {before}"));
+    Remark::new("table-undo", format!("to undo it: {line}"))
 }
 
 fn commit_text(commit: TableCommit) -> String {

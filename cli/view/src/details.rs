@@ -17,6 +17,7 @@ use vivat_shared::shown::shown;
 use vivat_shared::table_output::new_files;
 use vivat_shared::view::{JobState, JobView};
 
+use crate::format::quoted;
 use crate::quantity::{ByteSize, counted};
 use crate::worker_names::{self, WorkerNames};
 
@@ -315,9 +316,10 @@ pub fn hidden_names(
         0 => String::new(),
         count => format!(" and {count} more"),
     };
+    let pattern = quoted(&format!("{folder}/**"));
     let text = format!(
         "skipped {folder}/{first}{more}: a folder leaves out names that begin with `_`; \
-         '{folder}/**' reads them"
+         {pattern} reads them"
     );
     Remark::new("hidden-names", text)
 }

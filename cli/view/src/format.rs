@@ -169,6 +169,17 @@ pub fn quoted(text: &str) -> String {
     shlex::try_quote(text).map_or_else(|_| text.to_owned(), |quoted| quoted.into_owned())
 }
 
+/// Returns the `vivat sql` line for a statement that has a table's place between two texts.
+pub fn sql_line(before: &str, place: &str, after: &str) -> String {
+    let statement = format!("{before} '{}'{after}", place.replace('\'', "''"));
+    // Double quotes are easier to read, but a shell still interprets these signs in them.
+    if statement.contains(['"', '$', '`', '\\', '!']) {
+        format!("vivat sql {}", quoted(&statement))
+    } else {
+        format!("vivat sql \"{statement}\"")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -188,5 +199,13 @@ mod tests {
             vivat_client::json::timestamp(1_795_000_000_123),
             "2026-11-18T11:06:40.123Z"
         );
+    }
+
+    #[test]
+    fn shell_runs_nothing_of_a_place_in_a_line_of_sql() {
+        assert_eq!(sql_line("from", "a b", ""), "vivat sql \"from 'a b'\"");
+        let line = sql_line("from", "it's $(a)", " limit 1");
+        assert!(!line.contains("\"from 'it''s $"), "{line}");
+        assert_eq!(shlex::split(&line).unwrap()[2], "from 'it''s $(a)' limit 1");
     }
 }

@@ -3,6 +3,7 @@
 use vivat_shared::details::{Details, SmallFiles, Vacuumed};
 
 use crate::details::Remark;
+use crate::format::sql_line;
 use crate::quantity::{ByteSize, counted};
 
 /// Says what a vacuum has deleted, and what stays.
@@ -29,10 +30,13 @@ pub fn summary(vacuumed: &Vacuumed) -> String {
 pub(crate) fn remarks(details: &Details) -> Vec<Remark> {
     let mut remarks = Vec::new();
     if let Some(SmallFiles { table, count }) = details.get() {
-        let (files, table) = (counted(count, "small file"), table.replace('\'', "''"));
+        let (files, line) = (
+            counted(count, "small file"),
+            sql_line("optimize", &table, ""),
+        );
         let text = format!(
             "the table has {files}, which slow down loads and queries; this joins them, and \
-             removes no row: vivat sql \"optimize '{table}'\""
+             removes no row: {line}"
         );
         remarks.push(Remark::new("small-files", text));
     }

@@ -51,7 +51,7 @@ impl From<IdentityError> for Failure {
         IdentityError::Exposed { path } => Failure::not_allowed(message)
             .hint(format!(
                 "whoever reads a key can use it: chmod 600 {}",
-                path.display()
+                crate::format::quoted(&path.to_string_lossy())
             )),
         IdentityError::Exists { .. } => Failure::conflict(message).hint(
             "a cluster keeps its authority for ever; to create a new cluster, move the file away",

@@ -117,7 +117,7 @@ fn command(query: &str, tokens: Tokens<'_>, key: &str) -> String {
 }
 
 /// Uses double quotes if it needs any, because SQL is full of single ones.
-fn shell_word(text: &str) -> String {
+pub(crate) fn shell_word(text: &str) -> String {
     if text
         .chars()
         .all(|sign| sign.is_alphanumeric() || "/:.,_-=".contains(sign))

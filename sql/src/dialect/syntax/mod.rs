@@ -17,6 +17,7 @@ mod tokens;
 mod untyped;
 mod upkeep;
 
+pub(crate) use by_key::shell_word;
 pub use catalog::{Action, Catalog, Query};
 pub use copy::CopyTarget;
 pub(crate) use engine_errors::{exceeds_spill_limit, is_unknown_function, with_empty_input};

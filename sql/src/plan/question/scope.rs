@@ -14,6 +14,7 @@ use vivat_programs::tables::question::Bound;
 use super::ProgramQuery;
 use super::calls::{self, Calls};
 use super::expression::{Translator, Typed};
+use crate::dialect::syntax::shell_word;
 use crate::source::Refusal;
 use crate::source::{FILE, HAS_JSON, ROW, Table};
 use crate::types::texts::flattened;
@@ -249,11 +250,13 @@ impl Scope {
             };
             let field = name.strip_prefix(&format!("{list}.")).unwrap_or(name);
             fields.find(field.split('.').next()?)?;
-            let table = &self.display;
+            let table = self.display.replace('\'', "''");
+            let items = format!("select unnest({list}) item from '{table}'");
+            let query = format!("select item.{field} from ({items})");
             Some(format!(
                 "there is no column `{name}`: `{list}` is a list of records with that field. Ask \
-                 them with: vivat sql \"select item.{field} from (select unnest({list}) item from \
-                 '{table}')\""
+                 them with: vivat sql {}",
+                shell_word(&query)
             ))
         })
     }
