@@ -1,4 +1,4 @@
-"""In `each`, a file's name stays text, whatever the options of the shell."""
+"""In `each`, a file's name stays text, whatever the options of the shell or interpreter."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ SHELLS = [
 ]
 
 
-def each(folder: Path, *command: str) -> subprocess.CompletedProcess[str]:
-    (folder / NAME).touch()
-    words = [binary(), "each", NAME, "--max-attempts=1", "--", *command]
+def each(folder: Path, *command: str, name: str = NAME) -> subprocess.CompletedProcess[str]:
+    (folder / name).touch()
+    words = [binary(), "each", name, "--max-attempts=1", "--", *command]
     return subprocess.run(words, cwd=folder, capture_output=True, text=True)
 
 
@@ -65,3 +65,44 @@ def test_files_of_a_script_come_along_after_an_option_with_a_value(tmp_path: Pat
     (tmp_path / "say.sh").write_text('echo "$2"')
     said = each(tmp_path, "sh", "-co", "errexit", 'sh say.sh "$@"', "sh", "-c", "{}")
     assert said.stdout == f"{NAME}\n", said.stderr
+
+
+@pytest.mark.parametrize(
+    ("line", "name"),
+    [
+        ("""python3 -uc 'len("{name}")'""", 'a"+str(print("ran"))+"'),
+        ("""env A=b awk -F , 'BEGIN { name = "{name}" }'""", 'a";print("ran");"'),
+        ("""perl -le 'my $name = "{name}"'""", "@{[print q(ran)]}"),
+        ("perl -ne print {name}", "a;echo ran|"),
+        ("""ruby -e 'name = "{name}"'""", "#{puts :ran}"),
+        ("""node --eval 'name = "{name}"'""", 'a";console.log("ran");"'),
+    ],
+)
+def test_name_does_not_run_in_an_interpreter(tmp_path: Path, line: str, name: str) -> None:
+    command = shlex.split(line)
+    if not shutil.which(command[0]):
+        pytest.skip(f"{command[0]} is not installed")
+    filled = [word.replace("{name}", name) for word in command]
+    witness = subprocess.run(filled, cwd=tmp_path, input="", capture_output=True, text=True)
+    assert witness.stdout == "ran\n", witness.stderr
+    refused = each(tmp_path, *command, name=name)
+    assert (refused.returncode, refused.stdout) == (1, "")
+    assert "would read its name as code" in refused.stderr
+
+
+def test_harmless_name_may_be_in_a_string_of_an_interpreter(tmp_path: Path) -> None:
+    name = "Ann's notes (2).txt"
+    said = each(tmp_path, "awk", 'BEGIN { print "{name}" }', name=name)
+    assert said.stdout == f"{name}\n", said.stderr
+
+
+def test_advice_for_hidden_names_can_be_pasted_into_a_shell(tmp_path: Path) -> None:
+    folder = tmp_path / "a'$(echo ran)'"
+    folder.mkdir()
+    for name in ("_a", "b"):
+        (folder / name).touch()
+    words = [binary(), "each", folder.name, "--", "true"]
+    said = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True).stderr
+    advice = said.partition("`_`; ")[2].partition(" reads them")[0]
+    pasted = subprocess.check_output(["sh", "-c", f"printf %s {advice}"], text=True)
+    assert pasted == f"{folder.name}/**"

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::commands::reads_batches;
+use crate::commands::{EACH_PROGRAM, reads_batches};
 use crate::compat::IMPLIED_FEATURES;
 use crate::job::{StepKind, StepSpec};
 use crate::reading::{Layout, PREFIX, Reading, TableFormat};
@@ -57,10 +57,14 @@ pub enum Feature {
     Restores,
     /// It takes several columns for `--newest-by`.
     NewestColumns,
+    /// It keeps the names of inputs from running as code in Python, awk, Perl, Ruby and Node.js.
+    GuardedScripts,
+    /// Its loads store no values in a ledger, and its vacuums remove those of earlier loads.
+    CleanLedgers,
 }
 
 impl Feature {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 17] = [
         Self::CombinedFiles,
         Self::Tickets,
         Self::KeptTasks,
@@ -76,6 +80,8 @@ impl Feature {
         Self::Merges,
         Self::Restores,
         Self::NewestColumns,
+        Self::GuardedScripts,
+        Self::CleanLedgers,
     ];
 
     fn word(self) -> &'static str {
@@ -95,6 +101,8 @@ impl Feature {
             Self::Merges => "merges",
             Self::Restores => "restores",
             Self::NewestColumns => "newest-columns",
+            Self::GuardedScripts => "guarded-scripts",
+            Self::CleanLedgers => "clean-ledgers",
         }
     }
 
@@ -114,6 +122,10 @@ impl Feature {
             Self::NewestColumns => TableOutput::from_step(step)
                 .and_then(|table| table.merge?.newest_by)
                 .is_some_and(|names| names.contains(',')),
+            Self::GuardedScripts => may_fill_script(step),
+            Self::CleanLedgers => TableOutput::from_step(step).is_some_and(|table| {
+                table.only_new.is_some() || table.operation == Some(Operation::Vacuum)
+            }),
             Self::SingleWriter => {
                 step.program == query::PROGRAM
                     && step.has_stages()
@@ -129,6 +141,15 @@ impl Feature {
             | Self::Absences => false,
         }
     }
+}
+
+/// Returns true if a command of `each` has both an interpreter and an input's name.
+fn may_fill_script(step: &StepSpec) -> bool {
+    let command = step.parameters.get("command").map_or("", String::as_str);
+    let has_any = |words: &[&str]| words.iter().any(|word| command.contains(word));
+    step.program == EACH_PROGRAM
+        && has_any(&["{}", "{name}", "{stem}"])
+        && has_any(&["awk", "node", "perl", "pypy", "python", "ruby"])
 }
 
 /// Adds what a worker of this release can do to its labels.
@@ -241,5 +262,19 @@ mod tests {
         assert_eq!(run(StepSpec::once("sql", 0)), [false, false, true, false]);
         // With reducers, it is a binary's own program of that name.
         assert_eq!(run(StepSpec::once("sql", 1)), [true; 4]);
+    }
+
+    #[test]
+    fn worker_without_the_guard_does_not_know_a_script_with_a_name() {
+        let older = BTreeMap::from([(RELEASE_LABEL.to_owned(), "0.7.0".to_owned())]);
+        let mut own = BTreeMap::new();
+        announce(&mut own);
+        for (command, expected) in [("awk '{name}'", [false, true]), ("wc {}", [true; 2])] {
+            let mut step = StepSpec::once(EACH_PROGRAM, 1);
+            step.parameters
+                .insert("command".to_owned(), command.to_owned());
+            let knows = |labels| Features::from_labels(labels).knows_settings(&step);
+            assert_eq!([knows(&older), knows(&own)], expected, "{command}");
+        }
     }
 }

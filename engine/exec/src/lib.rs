@@ -22,6 +22,7 @@ mod environment;
 mod fields;
 mod frames;
 mod idle;
+mod interpreters;
 mod key;
 mod key_counts;
 mod launcher;

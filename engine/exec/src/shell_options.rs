@@ -25,7 +25,7 @@ const WRAPPERS: [&str; 16] = [
 /// A shell runs the `$(...)` in these variables.
 const EXPANDED_VARIABLES: [&str; 3] = ["BASH_ENV=", "ENV=", "PS4="];
 /// A word with one of these is more than a path.
-const SCRIPT_SIGNS: [char; 10] = [' ', '\t', '\n', '<', '>', ';', '|', '&', '(', '`'];
+pub(crate) const SCRIPT_SIGNS: [char; 10] = [' ', '\t', '\n', '<', '>', ';', '|', '&', '(', '`'];
 /// Long options with a value. Bash also takes its long options with one dash.
 const LONG_WITH_VALUE: [&str; 3] = ["emulate", "init-file", "rcfile"];
 const LONG_WITHOUT_VALUE: [&str; 6] = ["login", "no-rcs", "noprofile", "norc", "posix", "verbose"];
@@ -39,6 +39,21 @@ pub(crate) struct Word {
     pub filled: String,
     /// True if a placeholder has brought in characters that mean something to a shell.
     pub is_tainted: bool,
+    /// What its placeholders have brought in.
+    pub insertions: Vec<Insertion>,
+}
+
+/// The value of one placeholder.
+#[derive(Clone)]
+pub(crate) struct Insertion {
+    /// Where the placeholder is in the typed word.
+    pub offset: usize,
+    pub value: String,
+}
+
+/// Returns true if a sign means nothing to a shell.
+pub(crate) fn is_plain(sign: char) -> bool {
+    sign.is_alphanumeric() || "._-+/@:,=%".contains(sign)
 }
 
 /// Returns which word of a command is most likely the script of a shell.
@@ -143,7 +158,7 @@ fn script_values(arguments: &[Word]) -> impl Iterator<Item = &Word> {
 }
 
 /// Splits the values of `env -S` into words. Returns `None` if such a value is tainted.
-fn split_as_env(words: &[Word]) -> Option<Vec<Word>> {
+pub(crate) fn split_as_env(words: &[Word]) -> Option<Vec<Word>> {
     let mut split: Vec<Word> = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
@@ -174,6 +189,7 @@ fn split_as_env(words: &[Word]) -> Option<Vec<Word>> {
             },
             filled: part,
             is_tainted: false,
+            insertions: Vec::new(),
         }));
     }
     Some(split)
@@ -191,7 +207,7 @@ fn split_option_value(word: &str) -> Option<&str> {
 }
 
 /// Returns true if a program may follow these words, as it follows `nice -n 5 env A=b`.
-fn are_wrappers(words: &[Word]) -> bool {
+pub(crate) fn are_wrappers(words: &[Word]) -> bool {
     let mut may_be_value = false;
     let mut awaits_lock = false;
     words.iter().all(|word| {

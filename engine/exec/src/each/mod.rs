@@ -196,11 +196,8 @@ impl Each {
             name: task.name,
             out: &out.to_string_lossy(),
         };
-        if values.reach_a_shell(self.settings.words(Role::Each)) {
-            return Err(ProgramError::new(
-                "a shell would read its name as code; pass it as an argument: \
-                 sh -c '... \"$1\"' sh {}",
-            ));
+        if let Some(refusal) = values.refusal(self.settings.words(Role::Each)) {
+            return Err(ProgramError::new(refusal));
         }
         let launch = Launch {
             program: server.program.clone(),

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use vivat_shared::details::ForeignPlaceholder;
 
-use crate::shell_options::{Word, reaches_code};
+use crate::interpreters;
+use crate::shell_options::{Insertion, Word, is_plain, reaches_code};
 
 pub(super) const FILE: &str = "{}";
 pub(super) const OUT: &str = "{out}";
@@ -84,19 +85,35 @@ impl Values<'_> {
         filled + &word[end..]
     }
 
-    /// Returns true if a value could become part of a shell's script, and mean something there.
-    pub fn reach_a_shell(&self, words: &[String]) -> bool {
-        let is_plain = |it: char| it.is_alphanumeric() || "._-+/@:,=%".contains(it);
-        let words: Vec<Word> = words
-            .iter()
-            .map(|word| Word {
-                typed: word.clone(),
-                filled: self.fill(word),
-                is_tainted: placeholders(word)
-                    .any(|(_, found)| found != BRACES && !self.get(found).chars().all(is_plain)),
+    /// Returns what to tell the user if a value could become part of a script, and mean something
+    /// there.
+    pub fn refusal(&self, words: &[String]) -> Option<&'static str> {
+        let words: Vec<Word> = words.iter().map(|word| self.word(word)).collect();
+        if words.iter().any(|word| word.is_tainted) && reaches_code(&words) {
+            return Some(
+                "a shell would read its name as code; pass it as an argument: \
+                 sh -c '... \"$1\"' sh {}",
+            );
+        }
+        interpreters::refusal(&words)
+    }
+
+    fn word(&self, typed: &str) -> Word {
+        let insertions: Vec<Insertion> = placeholders(typed)
+            .filter(|(_, found)| *found != BRACES)
+            .map(|(offset, found)| Insertion {
+                offset,
+                value: self.get(found).to_owned(),
             })
             .collect();
-        words.iter().any(|word| word.is_tainted) && reaches_code(&words)
+        Word {
+            typed: typed.to_owned(),
+            filled: self.fill(typed),
+            is_tainted: insertions
+                .iter()
+                .any(|insertion| !insertion.value.chars().all(is_plain)),
+            insertions,
+        }
     }
 }
 
@@ -121,7 +138,7 @@ mod tests {
 
     #[test]
     fn odd_name_may_be_an_argument_of_a_script_but_not_a_part_of_it() {
-        let reaches = |line| VALUES.reach_a_shell(&shlex::split(line).unwrap());
+        let reaches = |line| VALUES.refusal(&shlex::split(line).unwrap()).is_some();
         assert!(reaches("nice /bin/bash -o pipefail -ec 'cat {}'"));
         assert!(!reaches("sh -c 'cp \"$1\" {out}' sh {}"));
         for line in [
@@ -154,6 +171,79 @@ mod tests {
             "ksh {}",
         ] {
             assert!(!reaches(line), "{line}");
+        }
+    }
+
+    fn is_refused(line: &str, name: &str) -> bool {
+        let values = Values {
+            file: &format!("in/{name}"),
+            name,
+            out: "/o",
+        };
+        values.refusal(&shlex::split(line).unwrap()).is_some()
+    }
+
+    #[test]
+    fn name_may_be_in_a_string_of_an_interpreter_unless_it_ends_that() {
+        for line in [
+            r#"python3.13t -X utf8 -uc 'open("{}")'"#,
+            r#"timeout 5 uv run .venv/bin/python '-copen("{}")'"#,
+            r#"env -S 'python3 -c' 'open("{}")'"#,
+            r#"busybox awk -F , -v a=1 -- '{ print "{name}" }'"#,
+            r#"gawk -f lib.awk --source='{ print "{name}" }'"#,
+            r#"xargs mawk '{ print "{stem}" }'"#,
+            r#"perl5.36 -I lib -e 1 -0777ne 'print "{name}"'"#,
+            r#"ruby -r json --encoding utf-8 -ne 'puts "{name}"'"#,
+            r#"node --require ./a.js --input-type module --eval='f("{name}")'"#,
+            r#"nodejs -p -e '"{name}"'"#,
+            r#"node -pe '"{name}"'"#,
+        ] {
+            assert!(is_refused(line, "a\"+f()+\""), "{line}");
+            assert!(is_refused(line, "a\\.b\\"), "{line}");
+            assert!(!is_refused(line, "Zoë's R&D (2) [new].txt"), "{line}");
+        }
+    }
+
+    #[test]
+    fn name_is_refused_where_it_acts_without_a_quote() {
+        for (line, name) in [
+            (r#"python3 -c 'print(f"{name}")'"#, "{f()}"),
+            (r#"python3 -c 'print({stem})'"#, "f()"),
+            (r#"python3 -c 'os.system("cat {}")'"#, "a;b"),
+            (r#"python3 -c '1 # "{name}'"#, "\nf()"),
+            (r#"awk '{ print | "cat >{name}" }'"#, "a;b"),
+            (r#"awk '/"/ { print "{name}" }'"#, "\"f()\""),
+            (r#"perl -e 'print "{name}"'"#, "a@b"),
+            (r#"perl -e 'open F, "{}"'"#, "ls|"),
+            ("perl -pe 's/^/{name}/'", "a/,exit,s/b/c"),
+            ("perl -ne print {}", "a;ls|"),
+            ("perl -e 'print while <>' {name}", ">a"),
+            ("perl -e 1 {name}", "-eexit"),
+            (r#"ruby -e 'puts "{name}"'"#, "#{f}"),
+            ("node -p '`{name}`'", "${f}"),
+        ] {
+            assert!(is_refused(line, name), "{line}");
+            assert!(!is_refused(line, "2026-01_a.txt"), "{line}");
+        }
+        assert!(!is_refused("perl -pe 's/^/{name}: /'", "my notes.txt"));
+    }
+
+    #[test]
+    fn any_name_may_be_an_argument_of_an_interpreter() {
+        for line in [
+            "python3 -c 'print(sys.argv)' -c {} {name}",
+            "python3 -m json.tool {name}",
+            "python3 run.py -c 'a {}'",
+            "awk -v name={name} '{ print name }' {}",
+            "awk -f run.awk {}",
+            "env NAME={name} perl -ne 'print $ENV{NAME}'",
+            "perl -pi.{stem} -e 1 {}",
+            "ruby -e 'p ARGV' -- {name}",
+            "node --no-warnings run.js -e 'a {}'",
+            "grep awk {}",
+            "grep python -c {}",
+        ] {
+            assert!(!is_refused(line, "-e\"'$(a)\\"), "{line}");
         }
     }
 }
