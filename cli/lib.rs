@@ -81,10 +81,12 @@ mod surface_tests;
 #[cfg_attr(lite, path = "lite/tables.rs")]
 mod tables;
 
+use std::borrow::Cow;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches};
+use vivat_shared::masking::masked;
 use vivat_shared::threads;
 use vivat_view::failure::{Failure, exit};
 
@@ -243,9 +245,6 @@ fn run(invocation: Invocation) -> ExitCode {
         Ok(app) => app,
         Err(failure) => return report(&failure, json, false),
     };
-    if !matches!(cli.command, args::Command::Worker(_)) {
-        app.show_store_remarks();
-    }
     let result = process::logging::start(&cli.command, app.verbose, app.paint_err).and_then(|()| {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
@@ -292,7 +291,12 @@ fn explain(error: &clap::Error, arguments: &[OsString]) -> Parsed {
     if asks_json(arguments) {
         return Parsed::Failed(Failure::usage(first_paragraph(error)).hint("see --help"));
     }
-    let _unread = error.print();
+    // clap quotes the argument that it refuses, which may be a URL with a password.
+    if let Cow::Owned(text) = masked(&error.to_string()) {
+        process::terminal::note(text.trim_end());
+    } else {
+        let _unread = error.print();
+    }
     if let Some(hint) = args::secrets::hint_for_foreign_flag(error) {
         process::terminal::note(&format!("hint: {hint}"));
     }

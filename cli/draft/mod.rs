@@ -1,6 +1,7 @@
 //! Turns flags and a job file into a job's specification, and checks it before anything is
 //! submitted.
 
+mod credentials;
 mod format;
 pub mod inputs;
 pub mod job_file;
@@ -141,6 +142,7 @@ impl Draft {
         let typed_inputs = inputs::typed(what, &file);
         let steps = steps(&file.step, &params, &settings, given);
         let steps = steps.map_err(|failure| inputs::with_input(failure, &typed_inputs))?;
+        credentials::check(&steps, settings.notify.as_deref(), source)?;
         let secrets = NamedSecrets::for_job(&settings.secrets, &steps, source)?;
         set_defaults(&mut settings, &steps, &file, given);
         let typed_inputs = typed_inputs?;

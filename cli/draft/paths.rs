@@ -11,9 +11,10 @@ use std::path::{Component, Path, PathBuf};
 
 use vivat_shared::dataset;
 use vivat_shared::job::{HostIdentity, InputPattern, OutputLocation, Visibility, is_url};
+use vivat_shared::masking::has_masked_url;
 use vivat_view::failure::Failure;
 
-use super::piped;
+use super::{credentials, piped};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LocationKind {
@@ -49,6 +50,9 @@ impl Location {
     pub fn parse(typed: &str, what: &str, directory: &Path) -> Result<Self, Failure> {
         if typed.is_empty() {
             return Err(Failure::usage(format!("the {what} has an empty name")));
+        }
+        if has_masked_url(typed) {
+            return Err(credentials::masked_copy(what));
         }
         if let Some(rest) = typed.strip_prefix("file://") {
             let path = rest.strip_prefix("localhost").unwrap_or(rest);

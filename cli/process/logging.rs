@@ -1,9 +1,10 @@
 //! Writes logs to standard error: for people on a terminal, compact elsewhere. `VIVAT_LOG` sets the
 //! filter, and `VIVAT_LOG_FORMAT=json` makes each line a JSON object.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 
 use tracing_subscriber::{EnvFilter, fmt};
+use vivat_shared::masking::masked_bytes;
 use vivat_view::failure::Failure;
 
 use crate::args::Command;
@@ -36,7 +37,7 @@ pub fn start(command: &Command, verbose: u8, painted: bool) -> Result<(), Failur
     };
     let builder = fmt()
         .with_env_filter(filter)
-        .with_writer(io::stderr)
+        .with_writer(|| MaskedStderr)
         .with_ansi(painted);
     // A second subscriber would be a bug of ours, but no reason to fail a command.
     let _already = if is_json {
@@ -47,6 +48,20 @@ pub fn start(command: &Command, verbose: u8, painted: bool) -> Result<(), Failur
         tracing::subscriber::set_global_default(builder.compact().finish())
     };
     Ok(())
+}
+
+/// Standard error, with URLs masked. The subscriber writes each event with one call.
+struct MaskedStderr;
+
+impl Write for MaskedStderr {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        io::stderr().write_all(&masked_bytes(event))?;
+        Ok(event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
 }
 
 /// Returns the usual filter. Masters and workers log what operators need to know. Other commands

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
 
+use vivat_shared::masking::masked;
 use vivat_shared::shown::shown_lines;
 use vivat_view::failure::Failure;
 
@@ -65,10 +66,10 @@ impl<W: Write> Drop for Escaping<W> {
     }
 }
 
-/// Writes a line to standard error. Ignores errors, so that a closed standard error does not end
-/// the command.
+/// Writes a line to standard error, with its URLs masked. Ignores errors, so that a closed standard
+/// error does not end the command.
 pub fn note(text: &str) {
-    let _unread = writeln!(io::stderr().lock(), "{}", shown_lines(text));
+    let _unread = writeln!(io::stderr().lock(), "{}", shown_lines(&masked(text)));
 }
 
 /// Writes a failure to standard error. Its text is escaped already, and [`note`] would escape its

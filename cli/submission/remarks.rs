@@ -32,11 +32,6 @@ pub fn note_early(app: &App, draft: &mut Draft) {
     for remark in vivat_view::commands::likely_mistakes(&draft.details) {
         app.note_early(remark);
     }
-    if app.cluster.is_some()
-        && let Some(remark) = vivat_view::commands::plain_secrets(&draft.typed)
-    {
-        app.note_early(remark);
-    }
     if let Some(file) = readable_keys(draft) {
         app.note_early(vivat_view::commands::readable_secret(&file));
     }

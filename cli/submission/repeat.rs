@@ -14,6 +14,7 @@ use vivat_files::output::Manifest;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::keys::KeyRecord;
+use vivat_shared::masking::masked_submission;
 use vivat_shared::view::{JobState, JobView};
 use vivat_view::details::Remark;
 use vivat_view::failure::{Failure, exit};
@@ -253,7 +254,7 @@ pub fn tell_forgotten(app: &App, draft: &Draft, record: KeyRecord) -> Result<(),
     }
     let mut job = summary(draft.key.as_deref().unwrap_or_default(), record);
     job["output"] = json!(lasting_place(draft).map_or("", |place| &place.display));
-    job["steps"] = json!(draft.typed.steps);
+    job["steps"] = json!(masked_submission(&draft.typed).steps);
     app.json(&job)
 }
 

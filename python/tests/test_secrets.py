@@ -174,5 +174,12 @@ def test_cluster_has_the_values_and_its_client_only_names(
         with pytest.raises(vivat.VivatError, match="s3://b/out --secret lake"):
             cluster._command.text("job", "output", job.id)
 
-        said = run("each", "a.txt", "-penv.API_KEY=abc", "-penv.MAX_TOKENS=9", "--", "true")
-        assert said.count("parameters set API_KEY, and") == 1
+        with pytest.raises(vivat.VivatError, match=r"sets API_KEY, and .* use --secret"):
+            cluster.items([1]).map(str).collect(param=["env.API_KEY=abc", "env.MAX_TOKENS=9"])
+
+
+def test_flow_and_its_error_show_no_password_or_query() -> None:
+    flow = vivat.files("https://ada:hunter2@host.invalid/a.csv?sig=hunter2")
+    assert "over https://***@host.invalid/a.csv?***;" in repr(flow)
+    with pytest.raises(vivat.UsageError, match=r"postgres://\*\*\*@db"):
+        vivat.files("postgres://ada:hunter2@db/shop").collect()

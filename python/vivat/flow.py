@@ -80,7 +80,10 @@ class Flow(Generic[T]):
     _uses: tuple[Use, ...] = field(default=(), compare=False)
 
     def __repr__(self) -> str:
-        over = ", ".join(self._inputs) or self._plan.source
+        # Notebooks keep this text, and a URL may have a password or a signature.
+        names = [re.sub(r"(?<=://)[^/]*(?=@)", "***", name) for name in self._inputs]
+        names = [re.sub(r"^(https?://[^?]*\?).+", r"\1***", name) for name in names]
+        over = ", ".join(names) or self._plan.source
         if self._sides:
             over = "a join" if self._join else "a union"
         elif self._branches:

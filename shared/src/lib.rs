@@ -27,6 +27,7 @@ pub mod joining;
 pub mod keys;
 pub mod limits;
 pub mod logs;
+pub mod masking;
 pub mod networks;
 pub mod notify;
 pub mod owner_limits;

@@ -175,7 +175,7 @@ fn lines_name_their_objects_but_no_secret_and_cannot_be_forged() {
             &[refused, r#"allowed=false outcome="refused" name="mark""#],
         );
     }
-    assert_one_line(&log, &["/ann", "output=s3://***@bucket/out "]);
+    assert_one_line(&log, &["/ann", "output=s3://***@bucket/out?*** "]);
     assert_one_line(&log, &["SubmitJob", r#"outcome="done" id="job-1""#]);
     assert_one_line(&log, &["CreateToken", &id]);
     assert_one_line(&log, &["JoinCluster", &id, "/dora"]);

@@ -105,8 +105,8 @@ fn values_are_in_results_and_nowhere_else() {
     assert_says(
         &cluster,
         exec,
-        &["-pmapper=cat", "-penv.TOKEN=x"],
-        "both a secret and env.TOKEN",
+        &["-pmapper=cat", "-penv.LINES=x"],
+        "both a secret and env.LINES",
     );
     assert_says(
         &cluster,

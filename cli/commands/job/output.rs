@@ -10,7 +10,7 @@ use vivat_client::LeaderClient;
 use vivat_files::remote::{ClientAccess, set_client_access};
 use vivat_shared::compat::Figures;
 use vivat_shared::dataset::SCHEME;
-use vivat_shared::job::{JobSpec, StepSpec, is_url};
+use vivat_shared::job::{JobSpec, OutputLocation, StepSpec, is_url};
 use vivat_shared::query::QUERY;
 use vivat_shared::secrets;
 use vivat_shared::shown::shown;
@@ -19,6 +19,7 @@ use vivat_shared::table_output::TableOutput;
 use vivat_shared::task_settings::{outage_wait_ms, writes_files};
 use vivat_shared::view::JobView;
 use vivat_view::failure::Failure;
+use vivat_view::format::sql_line;
 use vivat_view::hints::check_success;
 use vivat_view::quantity::{ByteSize, TimeSpan};
 use vivat_view::query::{is_query, other_format};
@@ -37,12 +38,21 @@ const SHOWN_BYTES_MAX: u64 = 256 << 20;
 /// Prints the parts in their order, or one table that is made of them.
 pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Result<(), Failure> {
     let job = args.job.job;
-    let (view, spec) = client.get_submitted_job(job).await?;
+    let (mut view, spec) = client.get_submitted_job(job).await?;
     check_success(&view)?;
+    // A view masks the part of a prefix that looks like a query.
+    if let Some(OutputLocation::Objects { url }) = spec.as_ref().map(|spec| &spec.output) {
+        view.output.clone_from(url);
+    }
     if spec.as_ref().and_then(TableOutput::from_spec).is_some() {
         let place = shown(&view.output);
-        return Err(Failure::usage(format!("the result is a table in {place}"))
-            .hint(format!("vivat sql \"select * from '{place}'\"")));
+        return Err(
+            Failure::usage(format!("the result is a table in {place}")).hint(sql_line(
+                "select * from",
+                &place,
+                "",
+            )),
+        );
     }
     let first = spec.as_ref().and_then(|spec| spec.steps.first());
     let _wait = wait_for_stores(app, first.map(outage_wait_ms).map(TimeSpan::from_ms));
@@ -134,8 +144,8 @@ fn is_shown(view: &JobView, last: Option<&StepSpec>) -> Result<bool, Failure> {
         ByteSize(bytes)
     );
     Err(Failure::usage(message).hint(format!(
-        "vivat sql \"from '{}' limit 100\", or --output-format csv > FILE",
-        shown(&view.output)
+        "{}, or --output-format csv > FILE",
+        sql_line("from", &shown(&view.output), " limit 100")
     )))
 }
 

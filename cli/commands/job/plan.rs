@@ -9,6 +9,7 @@ use vivat_files::remote::{Stores, off_runtime};
 use vivat_files::source::{Cutting, InputPreview, Preview, Sharing, preview, waiting};
 use vivat_shared::ids::JobId;
 use vivat_shared::job::{JobSpec, OutputLocation, StepInput, is_url};
+use vivat_shared::masking::masked_spec;
 use vivat_view::failure::{Failure, exit};
 use vivat_view::quantity::ByteSize;
 use vivat_view::query;
@@ -53,6 +54,9 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
     let map_slots = client.map_or(embedded::slots(), |_| slots);
     let found = inputs(&draft, &spec, client, map_slots).await?;
     let action = action(&draft, &spec, client).await?;
+    let reuse = Reuse::find(&draft, &spec, client, uploads).await?;
+
+    let spec = masked_spec(&spec);
     let inputs = named_inputs(&draft, &spec, client, found.patterns);
     let steps = spec.steps.iter().map(|step| Step {
         program: &step.program,
@@ -83,7 +87,7 @@ pub async fn plan(app: &App, mut args: PlanArgs, given: &FlagSources<'_>) -> Res
             | OutputAction::Refused { .. }
             | OutputAction::Delta { .. } => None,
         },
-        reuse: Reuse::find(&draft, &spec, client, uploads).await?,
+        reuse,
     };
     app.show(&plan, &spec.name, &facts(plan.facts(action.text()), 10))
 }

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::json;
+use vivat_shared::masking::masked;
 use vivat_table::Catalog;
 use vivat_view::failure::Failure;
 
@@ -108,8 +109,8 @@ fn entries(folder: &Path) -> Result<BTreeMap<String, Vec<String>>, Failure> {
 ///
 /// If standard output cannot be written.
 pub fn print(app: &App, tables: &[(String, String)]) -> Result<(), Failure> {
+    let tables = tables.iter().map(|(name, input)| (name, masked(input)));
     if app.print.is_json() {
-        let tables = tables.iter();
         let tables = tables.map(|(name, input)| json!({"name": name, "input": input}));
         return app.json_list(tables.collect::<Vec<_>>());
     }

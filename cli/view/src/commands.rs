@@ -1,36 +1,16 @@
 //! Remarks on what commands have said and left, and on likely mistakes in how a job was typed.
 
-use std::collections::BTreeSet;
-
 use vivat_shared::details::{
     Details, ForeignPlaceholder, LeftFile, LoggedLines, MisleadingOutput, TemporaryLogs,
 };
-use vivat_shared::shown::shown;
-use vivat_shared::submission::Submission;
 use vivat_shared::view::JobView;
 
 use crate::details::Remark;
 use crate::quantity::counted;
 
-/// The last words in the names of variables that usually hold credentials.
-const SECRET_ENDINGS: [&str; 8] = [
-    "TOKEN",
-    "SECRET",
-    "PASSWORD",
-    "APIKEY",
-    "API_KEY",
-    "ACCESS_KEY",
-    "SECRET_KEY",
-    "PRIVATE_KEY",
-];
-
 /// Returns all of these remarks.
 pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = likely_mistakes(&job.details);
-    // A cluster that ends with its command keeps no parameters.
-    if job.details.get::<TemporaryLogs>().is_none() {
-        remarks.extend(plain_secrets(&job.submission));
-    }
     remarks.extend(logs(job));
     remarks.extend(job.details.get().map(left_files));
     remarks
@@ -56,30 +36,6 @@ pub fn likely_mistakes(details: &Details) -> Vec<Remark> {
         remarks.push(Remark::new("misnamed-output", text));
     }
     remarks
-}
-
-/// Returns a remark if the parameters of a job set variables that are named like credentials.
-pub fn plain_secrets(typed: &Submission) -> Option<Remark> {
-    let names: BTreeSet<&str> = typed
-        .steps
-        .iter()
-        .flat_map(|step| &step.parameters)
-        .filter(|(_, value)| !value.is_empty())
-        .filter_map(|(name, _)| name.strip_prefix("env."))
-        .filter(|name| {
-            let name = name.to_ascii_uppercase();
-            SECRET_ENDINGS.iter().any(|ending| name.ends_with(ending))
-        })
-        .collect();
-    if names.is_empty() {
-        return None;
-    }
-    let text = format!(
-        "the job's parameters set {}, and the masters' log, backups and reports keep all \
-         parameters: use --secret for credentials",
-        shown(&Vec::from_iter(names).join(", "))
-    );
-    Some(Remark::new("plain-secret", text))
 }
 
 /// Returns the remark on a secret's file in the current directory.

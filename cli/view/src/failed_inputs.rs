@@ -11,6 +11,7 @@ use vivat_shared::compat;
 use vivat_shared::details::Inputs;
 use vivat_shared::failed_inputs::{FailedInput, FailedInputs};
 use vivat_shared::logs::{LogEntry, failed_inputs_block};
+use vivat_shared::masking::mask;
 use vivat_shared::shown::shown;
 use vivat_shared::timeline::AttemptEnd;
 use vivat_shared::view::{JobState, JobView, RunningCounts};
@@ -136,7 +137,13 @@ async fn read_lists(
         .into_iter()
         .flatten()
         .filter(|it| Some(it.retries) == last_run);
-    lists.flat_map(|list| list.inputs).collect()
+    let mut inputs: Vec<FailedInput> = lists.flat_map(|list| list.inputs).collect();
+    // Workers before release 0.8.0 have not masked URLs.
+    for failed in &mut inputs {
+        mask(&mut failed.cause);
+        mask(&mut failed.log);
+    }
+    inputs
 }
 
 /// Like [`list`], for a view that is useful without them: it is empty unless workers answer soon.

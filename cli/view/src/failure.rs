@@ -16,6 +16,7 @@ use vivat_shared::files::CLOSED_TO_JOBS;
 use vivat_shared::health::describe_ms;
 use vivat_shared::ids::{JobId, WorkerId};
 use vivat_shared::job::{SpecError, is_url};
+use vivat_shared::masking::masked;
 use vivat_shared::shown::{shown, shown_lines};
 use vivat_shared::view::JobView;
 
@@ -187,7 +188,7 @@ impl Failure {
         Self::new("timeout", exit::TIMEOUT, message)
     }
 
-    /// Returns the text for people. It is empty for a closed pipe.
+    /// Returns the text for people, with its URLs masked. It is empty for a closed pipe.
     pub fn render_text(&self, painted: bool) -> String {
         if self.message.is_empty() {
             return String::new();
@@ -199,10 +200,11 @@ impl Failure {
         };
         let mut text = format!(
             "{red}error:{end} {}\n",
-            shown_lines(self.message.trim_end())
+            shown_lines(masked(&self.message).trim_end())
         );
         if !self.hint.is_empty() {
-            let _infallible = writeln!(text, "  {dim}hint:{end} {}", shown_lines(&self.hint));
+            let hint = shown_lines(&masked(&self.hint));
+            let _infallible = writeln!(text, "  {dim}hint:{end} {hint}");
         }
         text
     }
@@ -212,7 +214,12 @@ impl Failure {
         if self.message.is_empty() {
             return String::new();
         }
-        format!("{}\n", json!({"error": self}))
+        let error = Self {
+            message: masked(&self.message).into_owned(),
+            hint: masked(&self.hint).into_owned(),
+            ..self.clone()
+        };
+        format!("{}\n", json!({"error": error}))
     }
 }
 

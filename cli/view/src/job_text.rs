@@ -1,4 +1,6 @@
 //! Writes a submitted job as a job file and as a command line, so that it can be run again.
+//!
+//! Credentials are masked. The command line refuses such a job until they are typed again.
 
 use std::fmt::Write as _;
 
@@ -7,6 +9,7 @@ use vivat_shared::job::{
     ATTEMPTS_DEFAULT, InputPattern, JobSpec, OutputLocation, PRIORITY_DEFAULT, Policy,
     REDUCERS_DEFAULT, SPLIT_BYTES_DEFAULT, StepInput, StepKind, StepSpec, Visibility,
 };
+use vivat_shared::masking::{masked_spec, masked_submission};
 use vivat_shared::notify::Notify;
 use vivat_shared::reading::{PREFIX, Reading};
 use vivat_shared::submission::{Submission, SubmittedStep};
@@ -22,6 +25,7 @@ const ROUNDS: &str = "rounds";
 /// Writes a job file. Paths of the submitting machine are absolute in it, so that it works in every
 /// directory.
 pub fn job_file(spec: &JobSpec, typed: &Submission) -> String {
+    let (spec, typed) = (&masked_spec(spec), &masked_submission(typed));
     let mut file = Table::new();
     let text = |text: &str| Value::String(text.to_owned());
     for (key, value) in [
@@ -50,6 +54,7 @@ pub fn job_file(spec: &JobSpec, typed: &Submission) -> String {
 
 /// Writes the job as a command line; `None` if only a job file can describe it.
 pub fn command_line(spec: &JobSpec, typed: &Submission) -> Option<String> {
+    let (spec, typed) = (&masked_spec(spec), &masked_submission(typed));
     let [step] = typed.steps.as_slice() else {
         return None;
     };

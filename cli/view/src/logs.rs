@@ -13,6 +13,7 @@ use vivat_shared::dataset::LocatedBlock;
 use vivat_shared::ids::{AttemptId, JobId, WorkerId};
 use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
 use vivat_shared::logs::{LogEntry, failed_inputs_block};
+use vivat_shared::masking::{masked, masked_bytes};
 use vivat_shared::timeline::AttemptSpan;
 
 use crate::worker_names::{NamedWorker, WorkerNames};
@@ -31,6 +32,8 @@ pub async fn text(
     let list = failed_inputs_block(entry.attempt);
     match stored(client, workers, entry, |block| block.summary.id != list).await {
         Ok(bytes) => {
+            // Workers before release 0.8.0 have not masked URLs.
+            let bytes = masked_bytes(&bytes);
             let from = match tail {
                 true => bytes.len().saturating_sub(OUTPUT_TAIL_BYTES_MAX),
                 false => 0,
@@ -75,7 +78,7 @@ impl RunningLogs {
         let ticket = self.ticket.clone();
         let reading = self.workers.running_log(&holder, span.attempt, ticket);
         let text = reading.await.ok()?;
-        Some(String::from_utf8_lossy(&text).into_owned())
+        Some(masked(&String::from_utf8_lossy(&text)).into_owned())
     }
 }
 

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use memchr::memmem;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use vivat_mapreduce::Host;
+use vivat_shared::masking::{MASK, masked_bytes};
 
-const REPLACEMENT: &[u8] = b"***";
 /// Shorter values would match all over a log, which would also give them away.
 const VALUE_BYTES_MIN: usize = 4;
 /// From this length on, the beginning of a value is masked at the end of a line.
@@ -95,17 +95,17 @@ impl Mask {
         String::from_utf8_lossy(&self.bytes(text.as_bytes())).into_owned()
     }
 
-    /// Returns a line without the values.
+    /// Returns a line without the values, and without the passwords and queries of any URLs.
     #[must_use]
     pub fn bytes(&self, line: &[u8]) -> Vec<u8> {
         let (mut masked, mut done) = (Vec::with_capacity(line.len()), 0);
         for range in self.ranges(line) {
             masked.extend_from_slice(&line[done..range.start]);
-            masked.extend_from_slice(REPLACEMENT);
+            masked.extend_from_slice(MASK.as_bytes());
             done = range.end;
         }
         masked.extend_from_slice(&line[done..]);
-        masked
+        masked_bytes(&masked)
     }
 
     /// Returns how many bytes of an unfinished line can be masked without splitting a value.

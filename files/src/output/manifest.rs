@@ -10,6 +10,7 @@ use vivat_shared::dataset::part_name;
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
+use vivat_shared::masking::mask;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::store::Layout;
@@ -126,6 +127,7 @@ impl Manifest {
         let mut parameters = step.map(|step| step.parameters.clone()).unwrap_or_default();
         // Variables may hold secrets, and a result has more readers than its job.
         parameters.retain(|name, _| !name.starts_with("env."));
+        parameters.values_mut().for_each(mask);
         let side_files = spec.iter().flat_map(|spec| &spec.side_files);
         let failed = journal
             .inputs

@@ -25,9 +25,10 @@ use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 use vivat_shared::job_query::JobQuery;
 use vivat_shared::limits::MESSAGE_BYTES_MAX;
+use vivat_shared::masking::{mask, masked_spec};
 use vivat_shared::view::WaitReason;
 
-use super::{Services, opened};
+use super::{Services, masked, opened};
 use crate::leader::{JobUpdate, SummaryKey, UnstoredJobs};
 
 /// Number of jobs in an answer if the caller sets no limit.
@@ -96,13 +97,15 @@ impl JobService for Services {
             leader.add_heartbeats(slice::from_mut(&mut view));
         }
         let mut spec = spec.as_ref().clone();
+        // The owner's programs get the job as they have submitted it, and may run it again.
         if !is_theirs {
             view = view.for_others();
+            spec = masked_spec(&spec);
             // The address may contain a secret.
             spec.notify = None;
         }
         Ok(Response::new(v1::GetJobResponse {
-            job: Some(view.into()),
+            job: Some(masked::job(view)?),
             spec: Some(spec.into()),
         }))
     }
@@ -144,15 +147,15 @@ impl JobService for Services {
             false => None,
         };
         let mut bytes = 0;
-        let jobs = found
-            .jobs
-            .into_iter()
-            .map(v1::Job::from)
-            .take_while(|job| {
-                bytes += job.encoded_len();
-                bytes <= JOBS_BYTES_MAX
-            })
-            .collect();
+        let mut jobs = Vec::new();
+        for view in found.jobs {
+            let job = masked::job(view)?;
+            bytes += job.encoded_len();
+            if bytes > JOBS_BYTES_MAX {
+                break;
+            }
+            jobs.push(job);
+        }
         Ok(Response::new(v1::ListJobsResponse {
             jobs,
             matching: count(found.matching),
@@ -193,10 +196,11 @@ impl JobService for Services {
                 view,
                 running_bytes,
             }) => Ok(v1::WatchJobResponse {
-                job: Some(match is_theirs {
-                    true => view.into(),
-                    false => view.for_others().into(),
-                }),
+                job: Some(masked::job(if is_theirs {
+                    view
+                } else {
+                    view.for_others()
+                })?),
                 term,
                 leader_seat: services.seat.0,
                 running_bytes,
@@ -230,7 +234,7 @@ impl JobService for Services {
         let silent_stores =
             statuses.filter_map(|status| Some(silent_store_in(&status.text)?.to_owned()));
         let silent_stores = Vec::from_iter(BTreeSet::from_iter(silent_stores));
-        let explanation = self
+        let mut explanation = self
             .read_job(&caller, job, |state, liveness| {
                 let queues = view::explain_queues(state, &caller, job, &running);
                 let reason = view::wait_reason(state, job, liveness)
@@ -247,6 +251,7 @@ impl JobService for Services {
                 })
             })
             .await?;
+        explanation.lines.iter_mut().for_each(mask);
         Ok(Response::new(explanation))
     }
 
@@ -334,6 +339,7 @@ impl JobService for Services {
                 vivat_core::query::logs(state, job, request.from as usize, limit)
             })
             .await?;
+        let entries = masked::texts(entries)?;
         let entries = entries.into_iter().map(Into::into).collect();
         Ok(Response::new(v1::ListLogsResponse { entries, more }))
     }

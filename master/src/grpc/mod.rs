@@ -18,6 +18,7 @@ mod jobs;
 mod key_uses;
 mod keys;
 mod leaving;
+mod masked;
 mod outputs;
 mod owner_limits;
 mod rate_limiter;

@@ -15,11 +15,13 @@ use vivat_core::{Level, State, view};
 use vivat_proto::v1;
 use vivat_proto::v1::schedule_service_server::ScheduleService;
 use vivat_shared::caller::Caller;
-use vivat_shared::schedule::{DUE_TIMES_MAX, OVERDUE_AFTER_MS, ScheduleSpec, Trigger};
+use vivat_shared::schedule::{
+    DUE_TIMES_MAX, OVERDUE_AFTER_MS, ScheduleReport, ScheduleSpec, Trigger,
+};
 use vivat_shared::shown::shorten;
 
 use super::jobs::{check_priority, unexpected};
-use super::{Services, opened};
+use super::{Services, masked, opened};
 use crate::calendar::{CalendarError, Due};
 use crate::leader::LeaderError;
 use crate::leader::schedules::Template;
@@ -83,14 +85,14 @@ impl ScheduleService for Services {
         let name = spec.name.clone();
         propose(self, &caller, &name, ScheduleCommand::Put { spec, advance }).await?;
         let mut view = read(self, |state, now| {
-            Ok(view::schedule(
+            Ok(masked_view(
                 state,
                 state.schedules().get_for(&caller, &name)?,
                 now,
             ))
         })
         .await?;
-        view.warnings = template.warnings();
+        view.warnings = masked::texts(template.warnings())?;
         Ok(Response::new(v1::PutScheduleResponse {
             schedule: Some(view.into()),
         }))
@@ -112,7 +114,7 @@ impl ScheduleService for Services {
             let schedules = visible
                 .by_ref()
                 .take(PAGE_SCHEDULES)
-                .map(|schedule| view::schedule(state, schedule, now).into())
+                .map(|schedule| masked_view(state, schedule, now).into())
                 .collect();
             let more = visible.next().is_some();
             Ok(Response::new(v1::ListSchedulesResponse { schedules, more }))
@@ -131,13 +133,13 @@ impl ScheduleService for Services {
                 .after_ms
                 .unwrap_or(now.earliest_ms.max(schedule.last_due_ms));
             Ok((
-                view::schedule(state, schedule, now),
+                masked_view(state, schedule, now),
                 Template::stored(state, schedule),
                 after_ms,
             ))
         })
         .await?;
-        view.warnings = template.warnings();
+        view.warnings = masked::texts(template.warnings())?;
         let count = request.count.min(DUE_TIMES_MAX) as usize;
         let due_ms = compute(self, move || {
             // A schedule that this release cannot read must still be shown and removed.
@@ -267,6 +269,10 @@ impl From<CalendarError> for Status {
     fn from(error: CalendarError) -> Self {
         Self::invalid_argument(error.to_string())
     }
+}
+
+fn masked_view(state: &State, schedule: &Schedule, now: ClusterTime) -> ScheduleReport {
+    masked::schedule(view::schedule(state, schedule, now), &schedule.spec.job)
 }
 
 fn inside_gap(schedule: &Schedule, failed_ms: u64) -> Rejection {

@@ -107,9 +107,10 @@ impl KeptLog {
             Arc::clone(services.rules(grant)),
         );
         log.allocation = started.allocation.clone();
-        log.secrets = services
-            .masks
-            .attach(grant.attempt.job(), services.secrets(grant));
+        log.secrets =
+            services
+                .masks
+                .attach(grant.attempt.job(), services.secrets(grant), &grant.spec);
         log
     }
 

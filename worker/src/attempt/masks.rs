@@ -12,11 +12,12 @@ use vivat_files::secrets::JobSecrets;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
+use vivat_shared::masking::{credential_variable, masked_ranges};
 
 /// A worker does not learn of the end of every job, so the least recently used ones are dropped.
 const JOBS_MAX: usize = 256;
 
-/// The masks of the running jobs that name secrets, the most recently used first.
+/// The masks of the running jobs that have credentials, the most recently used first.
 #[derive(Debug, Default)]
 pub(super) struct MaskCache(Mutex<Vec<(JobId, Arc<Mutex<Masks>>)>>);
 
@@ -38,8 +39,9 @@ impl fmt::Debug for Masks {
 
 impl MaskCache {
     /// Returns the secrets of an attempt that begins now.
-    pub(crate) fn attach(&self, job: JobId, secrets: JobSecrets) -> MaskedSecrets {
-        if secrets.is_empty() {
+    pub(crate) fn attach(&self, job: JobId, secrets: JobSecrets, spec: &JobSpec) -> MaskedSecrets {
+        let typed = credentials_in_parameters(spec);
+        if secrets.is_empty() && typed.is_empty() {
             return MaskedSecrets::default();
         }
         let mut jobs = self.0.lock();
@@ -50,6 +52,12 @@ impl MaskCache {
         drop(jobs);
 
         let masked = MaskedSecrets { secrets, masks };
+        {
+            // Without a name, no value counts as a harmless host or region.
+            let (name, mut masks) = (String::new(), masked.masks.lock());
+            masks.commands.add(typed.iter().map(|value| (&name, value)));
+            masks.failures.add(typed.iter().map(|value| (&name, value)));
+        }
         masked.note_values();
         // Commands on other workers may have put them into records.
         let _noted = masked.variables();
@@ -59,6 +67,27 @@ impl MaskCache {
     pub(crate) fn forget(&self, jobs: &[JobId]) {
         self.0.lock().retain(|(job, _)| !jobs.contains(job));
     }
+}
+
+/// Returns the credentials in a job's parameters. A command may print one of them outside
+/// of its URL, where no pattern would find it.
+fn credentials_in_parameters(spec: &JobSpec) -> Vec<String> {
+    let mut found = Vec::new();
+    for (name, value) in spec.steps.iter().flat_map(|step| &step.parameters) {
+        if credential_variable(name, value).is_some() {
+            found.push(value.clone());
+        }
+        for range in masked_ranges(value) {
+            let part = &value[range.clone()];
+            if value[range.end..].starts_with('@') {
+                let password = part.split_once(':').map_or(part, |(_, password)| password);
+                found.push(password.to_owned());
+            } else if part.contains('=') {
+                found.push(part.to_owned());
+            }
+        }
+    }
+    found
 }
 
 /// The secrets of a job. Whatever they give out is masked from then on.

@@ -61,6 +61,10 @@ impl Slots {
                 cause = %failure.cause,
                 "attempt failed"
             ),
+            // The bytes of a plan have the URLs of its inputs, in a form that no mask finds.
+            Outcome::Staged(plan) => {
+                tracing::debug!(attempt = %grant.attempt, stages = ?plan.stages, "attempt ended");
+            }
             outcome => tracing::debug!(attempt = %grant.attempt, ?outcome, "attempt ended"),
         }
         let produced = outcome.is_result();

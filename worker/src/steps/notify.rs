@@ -11,6 +11,7 @@ use vivat_files::remote::RemoteError;
 use vivat_shared::attempt::Outcome;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::{ScheduleAlert, ScheduledRun};
+use vivat_shared::masking::masked;
 use vivat_shared::notify::{JobEvent, Notify};
 use vivat_shared::shown::with_sources;
 
@@ -72,14 +73,16 @@ pub(crate) fn run(
         Some(_) if !event.state.is_final() => "overdue",
         Some(_) | None => event.state.word(),
     };
+    let [name, reason, output] =
+        [&event.name, &event.reason, &event.output].map(|text| masked(text));
     let message = Message {
         event_id: event.id.to_string(),
         job_id: event.id.job.to_string(),
-        name: &event.name,
+        name: &name,
         state,
-        reason: &event.reason,
+        reason: &reason,
         at: event.at_ms,
-        output: &event.output,
+        output: &output,
         schedule: run.as_ref().map(|run| run.schedule.as_str()),
         due: run.as_ref().map(|run| run.due_ms),
     };

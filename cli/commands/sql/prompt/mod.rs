@@ -10,13 +10,14 @@ mod tokens;
 use std::collections::VecDeque;
 use std::io;
 use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
-use rustyline::history::DefaultHistory;
+use rustyline::history::{DefaultHistory, History};
 use rustyline::{CompletionType, Config, Context};
+use vivat_shared::masking::masked;
 use vivat_view::failure::Failure;
 
 use self::command::Command;
@@ -73,7 +74,7 @@ pub async fn run(session: &mut Session<'_>) -> Result<(), Failure> {
         };
         let added = editor.add_history_entry(text.trim());
         if let Some(path) = &history
-            && let Err(error) = added.and_then(|_| editor.append_history(path))
+            && let Err(error) = added.and_then(|_| save_statement(text.trim(), path))
         {
             tracing::debug!(error = %error, "the history is not saved");
         }
@@ -196,6 +197,14 @@ impl rustyline::hint::Hinter for Completion {
 impl rustyline::highlight::Highlighter for Completion {}
 impl rustyline::validate::Validator for Completion {}
 impl rustyline::Helper for Completion {}
+
+/// Adds a statement to the file of the history, masked. The editor keeps it as it was typed, so
+/// that it can be repeated in this session.
+fn save_statement(text: &str, path: &Path) -> Result<(), ReadlineError> {
+    let mut added = DefaultHistory::new();
+    added.add(&masked(text))?;
+    added.append(path)
+}
 
 /// Returns the file of the history, if its folder can be made.
 fn history_path() -> Option<PathBuf> {

@@ -5,6 +5,7 @@ use vivat_shared::failed_inputs::lacks_inputs;
 use vivat_shared::identity::Name;
 use vivat_shared::ids::JobId;
 use vivat_shared::job_query::{JobFilter, JobOrder, JobQuery};
+use vivat_shared::masking::masked;
 use vivat_shared::view::{JobState, JobView, TaskCounts};
 
 use super::statement::{self, in_one_line};
@@ -136,9 +137,9 @@ fn view_for(state: &State, job: &Job, liveness: &LivenessView, caller: &Caller) 
     }
 }
 
-/// `text` must be in lower case.
+/// `text` must be in lower case. What views mask is not searched, or guesses would reveal it.
 fn has_text(job: &Job, text: &str) -> bool {
-    let is_in = |own: &str| own.to_lowercase().contains(text);
+    let is_in = |own: &str| masked(own).to_lowercase().contains(text);
     let spec = &job.spec;
     is_in(&spec.name)
         || is_in(&spec.comment)

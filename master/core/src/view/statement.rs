@@ -3,6 +3,7 @@
 use vivat_shared::commands::{COMMAND_PROGRAM, EACH_PROGRAM};
 use vivat_shared::job::{JobSpec, StepSpec};
 use vivat_shared::limits::STATEMENT_BYTES_MAX;
+use vivat_shared::masking::{mask, masked};
 use vivat_shared::query;
 use vivat_shared::shown::shorten;
 
@@ -10,7 +11,7 @@ use vivat_shared::shown::shorten;
 fn from_step(step: &StepSpec) -> Option<String> {
     let parameter = |name: &str| step.parameters.get(name).filter(|text| !text.is_empty());
     match step.program.as_str() {
-        query::PROGRAM => parameter(query::QUERY).cloned(),
+        query::PROGRAM => parameter(query::QUERY).map(|query| masked(query).into_owned()),
         EACH_PROGRAM => parameter("command").map(|command| command_line(command)),
         COMMAND_PROGRAM => ["mapper", "reducer"]
             .into_iter()
@@ -21,6 +22,8 @@ fn from_step(step: &StepSpec) -> Option<String> {
 }
 
 /// Returns the statements of all steps, one below the other.
+///
+/// URLs are masked here already. Otherwise a search for texts would reveal them letter by letter.
 pub(super) fn whole(spec: &JobSpec) -> String {
     spec.steps
         .iter()
@@ -54,13 +57,14 @@ pub(super) fn in_one_line(text: &str) -> String {
 /// A command is stored as it was typed, or as a JSON list of words.
 fn command_line(command: &str) -> String {
     let Ok(words) = serde_json::from_str::<Vec<String>>(command) else {
-        return command.to_owned();
+        return masked(command).into_owned();
     };
     words.into_iter().map(quoted).collect::<Vec<_>>().join(" ")
 }
 
 /// Unlike other quoting, this leaves `{}` and `a=b` as people type them and search for them.
-fn quoted(word: String) -> String {
+fn quoted(mut word: String) -> String {
+    mask(&mut word);
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:=%+@{}".contains(letter);
     if !word.is_empty() && word.chars().all(is_plain) {
         return word;

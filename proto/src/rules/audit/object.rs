@@ -6,6 +6,7 @@
 use std::fmt::Display;
 
 use prost::Message;
+use vivat_shared::masking::masked;
 use vivat_shared::shown::shorten;
 
 /// Longest text of one name or value.
@@ -72,21 +73,10 @@ impl Object {
     }
 }
 
-/// Returns a text of bounded length, without the user, password, query and fragment of a URL.
+/// Returns a text of bounded length, with its URLs masked.
 #[must_use]
 pub fn loggable(text: &str) -> String {
-    let mut text = match text.split_once("://") {
-        Some((scheme, rest)) => {
-            let start = rest.rfind('@').map_or(0, |at| at + 1);
-            let end = rest.find(['?', '#']).unwrap_or(rest.len());
-            // If `?` comes before `@`, either can be part of a secret, and nothing is kept.
-            let kept = rest.get(start..end).unwrap_or_default();
-            // A path can have `@` too. Without the mark, its end would read as another bucket.
-            let mark = if start > 0 { "***@" } else { "" };
-            format!("{scheme}://{mark}{kept}")
-        }
-        None => text.to_owned(),
-    };
+    let mut text = masked(text).into_owned();
     shorten(&mut text, TEXT_BYTES_MAX);
     text
 }
@@ -100,10 +90,10 @@ mod tests {
         for (text, expected) in [
             ("s3://bucket/out", "s3://bucket/out"),
             ("s3://id:se/cr@et@bucket/out", "s3://***@bucket/out"),
-            ("s3://bucket/ann@lab/out", "s3://***@lab/out"),
-            ("az://bucket/out?sig=secret", "az://bucket/out"),
-            ("az://bucket/out?user=a@b&sig=secret", "az://***@"),
-            ("s3://id:sec#ret@bucket", "s3://***@"),
+            ("s3://bucket/ann@lab/out", "s3://bucket/ann@lab/out"),
+            ("az://bucket/out?sig=secret", "az://bucket/out?***"),
+            ("az://bucket/out?user=a@b&sig=secret", "az://bucket/out?***"),
+            ("s3://id:sec#ret@bucket", "s3://***@bucket"),
         ] {
             assert_eq!(loggable(text), expected);
         }

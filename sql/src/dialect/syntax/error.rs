@@ -1,6 +1,7 @@
 //! Says what is wrong with a query, and where.
 
 use datafusion::sql::sqlparser::tokenizer::Location;
+use vivat_shared::masking::{MASK, masked, masked_ranges};
 use vivat_shared::shown::shown;
 
 /// A message travels in the log, so it must be short.
@@ -19,7 +20,7 @@ pub struct SqlError(String);
 
 impl SqlError {
     pub(crate) fn new(problem: &str) -> Self {
-        Self(problem.chars().take(PROBLEM_CHARS_MAX).collect())
+        Self(masked(problem).chars().take(PROBLEM_CHARS_MAX).collect())
     }
 
     /// Adds the place and the line around it. Line 0 is no place.
@@ -29,14 +30,16 @@ impl SqlError {
         let Some((line, column)) = line.zip(from_0(place.column)) else {
             return self;
         };
-        let skipped = column.saturating_sub(AROUND_CHARS);
-        let near: String = line
+        // The line is masked before it is cut, because the end of a URL would not be recognized.
+        let shown_column = masked_column(line, column);
+        let skipped = shown_column.saturating_sub(AROUND_CHARS);
+        let near: String = masked(line)
             .chars()
             .skip(skipped)
             .take(2 * AROUND_CHARS)
             .map(|sign| if sign.is_control() { ' ' } else { sign })
             .collect();
-        let (number, indent) = (place.line, " ".repeat(column - skipped));
+        let (number, indent) = (place.line, " ".repeat(shown_column - skipped));
         let place = format!("line {number}, column {}", column + 1);
         Self(format!("{place}: {self}\n  {near}\n  {indent}^"))
     }
@@ -55,6 +58,21 @@ impl SqlError {
             })
             .unwrap_or_else(|| Self::new(&message.replace("found: EOF", "but the query ends")))
     }
+}
+
+/// Returns where a column of a line is once the line is masked.
+fn masked_column(line: &str, column: usize) -> usize {
+    let mut result = column;
+    for range in masked_ranges(line) {
+        let start = line[..range.start].chars().count();
+        let length = line[range].chars().count();
+        if column >= start + length {
+            result = result + MASK.len() - length;
+        } else {
+            return result - column.saturating_sub(start);
+        }
+    }
+    result
 }
 
 /// What is wrong with a statement, where its text is not at hand.
@@ -118,5 +136,18 @@ pub(super) fn unknown(what: &str, typed: &str, name: &str, mut known: Vec<&str>)
             known.truncate(LISTED_MAX);
             format!("{missing}; there are: {}{more}", shown(&known.join(", ")))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn place_after_a_signed_url_is_marked_in_the_masked_line() {
+        let text = format!("from 'https://h/a?sig={}' wher", "s".repeat(200));
+        let error = SqlError::new("wrong").at(&text, Location::new(1, 225));
+        let expected = "line 1, column 225: wrong\n  from 'https://h/a?***' wher\n  ";
+        assert_eq!(error.0, format!("{expected}{}^", " ".repeat(23)));
     }
 }
