@@ -163,20 +163,6 @@ impl App {
         }
     }
 
-    /// Shows remarks on this process's settings for object stores, which would else be logged.
-    pub fn show_store_remarks(&self) {
-        let (is_quiet, is_json) = (self.quiet, self.print.is_json());
-        let own_remarks = self.own_remarks.clone();
-        vivat_files::remote::show_settings_remarks(move |remark| {
-            if is_json {
-                let (kind, text) = ("store-settings", remark.text.clone());
-                own_remarks.lock().push(Remark { kind, text });
-            } else if !is_quiet || remark.is_warning {
-                note(&remark.text);
-            }
-        });
-    }
-
     /// Prints the remarks on a job that has ended.
     pub fn note_remarks(&self, job: &JobView) {
         // Remarks take time, because they count the lines of inputs.

@@ -40,7 +40,7 @@ pub fn hint_for_foreign_flag(error: &clap::Error) -> Option<&'static str> {
         "--join" | "--party-password-file" => {
             Some("to submit jobs, run `vivat cluster join` once; later commands need no such flag")
         }
-        "--profile" => Some("use --secret NAME, or set AWS_PROFILE for a job without a cluster"),
+        "--profile" => Some("use --secret NAME, or set AWS_PROFILE where the job runs"),
         _ => None,
     }
 }

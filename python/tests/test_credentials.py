@@ -7,9 +7,11 @@ import os
 import re
 import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from conftest import started
 from distant_store import Answer, DistantStore, Handler, error
 from slow_cases import slow
 
@@ -94,7 +96,7 @@ def cloud(tmp_path: Path) -> Iterator[Cloud]:
         yield running
 
 
-def test_profile_counts_only_without_other_credentials(cloud: Cloud) -> None:
+def test_profile_comes_after_variables_and_before_the_role(cloud: Cloud) -> None:
     folder = cloud.home / ".aws"
     folder.mkdir()
     (folder / "credentials").write_text(
@@ -114,11 +116,35 @@ def test_profile_counts_only_without_other_credentials(cloud: Cloud) -> None:
     assert not cloud.sql(QUERY, AWS_PROFILE="work", AWS_REGION="eu-west-3")
     assert cloud.signers == {("work", "eu-west-3")}
     assert "export-credentials" in cloud.sql(QUERY, AWS_PROFILE="login", **server)
-    assert "`typo`: it has no keys" in cloud.sql(QUERY, AWS_PROFILE="typo", **server)
+    assert "does not exist" in cloud.sql(QUERY, AWS_PROFILE="typo", **server)
 
     cloud.has_role = True
     assert not cloud.sql(QUERY, **server)
-    assert cloud.signers == {("role", "us-east-1")}
+    assert cloud.signers == {("usual", "eu-north-1")} and not cloud.asked_for_role
+
+
+@pytest.mark.parametrize("is_named", [True, False])
+def test_worker_lends_a_profile_only_if_it_is_named_and_never_takes_the_role_instead(
+    cloud: Cloud, monkeypatch: pytest.MonkeyPatch, is_named: bool
+) -> None:
+    (cloud.home / ".aws").mkdir()
+    (cloud.home / ".aws/config").write_text(
+        "[default]\naws_access_key_id = usual\naws_secret_access_key = x\n"
+        f"endpoint_url = {cloud.url}"
+    )
+    cloud.has_role = True
+    for name in [name for name in os.environ if name.startswith("AWS_")]:
+        monkeypatch.delenv(name)
+    variables = [f"HOME={cloud.home}", f"AWS_METADATA_ENDPOINT={cloud.url}"]
+    variables += ["AWS_PROFILE=default"] if is_named else []
+
+    with contextmanager(started)(cloud.home / "dev", "env", *variables) as cluster:
+        error = cloud.sql(QUERY, f"--cluster={cluster.address}", f"--identity={cluster.identity}")
+    assert not cloud.asked_for_role
+    if is_named:
+        assert not error and cloud.signers == {("usual", "us-east-1")}
+    else:
+        assert "AWS_PROFILE=default" in error and not cloud.signers
 
 
 @pytest.mark.parametrize(

@@ -36,6 +36,8 @@ endpoint_url = https://127.0.0.1:1
 [profile half]
 aws_access_key_id = hunter2
 region = hunter2 # a comment
+[profile regional]
+region = eu-west-3
 [profile company]
 ca_bundle = ca.pem
 """
@@ -143,7 +145,7 @@ def test_wrong_setting_is_named_before_any_request(
 @pytest.mark.parametrize(
     ("variables", "expected"),
     [
-        slow("AWS_PROFILE=login", "first, and set AWS_ENDPOINT_URL"),
+        slow("AWS_PROFILE=login", "aws configure export-credentials"),
         slow("AWS_PROFILE=half", "needs `aws_secret_access_key`"),
         (f"{KEYS} AWS_PROFILE=half", "`region` in the AWS profile `half`"),
     ],
@@ -180,15 +182,9 @@ def test_wrong_bucket_is_a_mistake_in_the_url(cloud: Cloud) -> None:
     assert "setting" not in said
 
 
-def test_web_identity_is_a_role_that_keeps_its_region(cloud: Cloud) -> None:
-    role = "AWS_WEB_IDENTITY_TOKEN_FILE=token AWS_ROLE_ARN=a AWS_PROFILE=login"
-    said = cloud.read(f"{role} AWS_ENDPOINT_URL_STS=https://sts.invalid", fails=True)
-    assert "does not count with a role: set AWS_REGION" in said
-
-
 def test_line_ends_and_mistakes_in_unused_settings_do_no_harm(cloud: Cloud) -> None:
-    unused = "AWS_WEB_IDENTITY_TOKEN_FILE=gone AWS_TIMEOUT=x AWS_PROFILE=typo"
-    assert "no AWS profile" in cloud.read(f"{KEYS} AWS_ACCESS_KEY_ID=own\n AWS_REGION= {unused}")
+    unused = "AWS_WEB_IDENTITY_TOKEN_FILE=gone AWS_TIMEOUT=x"
+    cloud.read(f"{KEYS} AWS_ACCESS_KEY_ID=own\n AWS_REGION= {unused}")
     assert cloud.signers == {"own us-east-1"}
 
 
@@ -196,7 +192,9 @@ def test_line_ends_and_mistakes_in_unused_settings_do_no_harm(cloud: Cloud) -> N
     ("variables", "signer"),
     [
         slow(f"{KEYS} AWS_PROFILE=login", "own eu-west-1"),
-        (f"{NO_ROLE} AWS_DEFAULT_PROFILE=work", "work eu-west-2"),
+        ("AWS_PROFILE=work", "work eu-west-2"),
+        slow(f"{CONTAINER} AWS_DEFAULT_PROFILE=work", "work eu-west-2"),
+        slow("AWS_PROFILE=regional", "machine eu-west-3"),
         slow("AWS_ACCESS_KEY_ID= AWS_SECRET_ACCESS_KEY=", "machine us-east-1"),
         slow(CONTAINER, "none us-east-1"),
         slow(WITH_TOKEN, "given us-east-1"),
@@ -214,16 +212,16 @@ def test_key_and_region_are_those_that_boto3_chooses(
         assert cloud.signers == {signer}, ended.stderr
 
 
-def test_difference_from_the_tools_of_aws_gets_a_remark(cloud: Cloud) -> None:
-    assert cloud.read("AWS_PROFILE=work").count(NO_ROLE) == 1
-    assert cloud.signers == {"machine us-east-1"}
+def test_endpoint_of_a_profile_counts_beside_other_keys(cloud: Cloud) -> None:
+    (cloud.home / "config").write_text(f"[default]\nendpoint_url = {cloud.url}")
+    cloud.read(f"{KEYS} AWS_ENDPOINT_URL= AWS_ALLOW_HTTP=")
+    assert cloud.signers == {"own us-east-1"}
 
-    said = cloud.read(f"{KEYS} AWS_PROFILE=login AWS_ENDPOINT_URL=", fails=True)
-    assert "`endpoint_url` in the AWS profile `login` counts only" in said
-    assert "does not speak TLS" in said
 
+def test_default_profile_that_cannot_be_used_does_not_lead_to_the_role(cloud: Cloud) -> None:
     (cloud.home / "config").write_text("[default]\nsso_session = firm")
-    assert "has `sso_session`" in cloud.read("", "-q")
+    assert "has `sso_session`" in cloud.read("", fails=True)
+    assert not cloud.paths
 
 
 def test_refused_credentials_are_told_with_their_origin(cloud: Cloud) -> None:

@@ -20,7 +20,7 @@ use super::error::RemoteError;
 use super::location::{Location, Scheme};
 use super::page::{Page, WebClient};
 use super::secret_store::SecretStore;
-use super::settings::{Client, Settings, Source, no_retries};
+use super::settings::{Client, ProcessKind, Settings, Source, no_retries};
 use super::throttle::Throttled;
 use super::web::check_url;
 use crate::secrets::Secret;
@@ -119,18 +119,18 @@ pub(super) struct Clients {
     web: WebClient,
     /// The networks that URLs may lead to.
     pub(super) networks: Networks,
-    pub(super) reads_profiles: bool,
+    pub(super) process: ProcessKind,
     breakers: Breakers,
 }
 
 impl Clients {
-    pub(super) fn new(networks: Networks, reads_profiles: bool, breakers: Breakers) -> Self {
+    pub(super) fn new(networks: Networks, process: ProcessKind, breakers: Breakers) -> Self {
         Self {
             cache: Mutex::default(),
             making: Mutex::default(),
             web: WebClient::default(),
             networks,
-            reads_profiles,
+            process,
             breakers,
         }
     }
@@ -207,12 +207,9 @@ impl Clients {
         breaker: Arc<Breaker>,
     ) -> Result<Store, RemoteError> {
         let settings = Arc::new(match secret {
-            Some(secret) => Settings::from_secret(location.scheme, secret)?.check(false)?,
-            None => Settings::from_environment(location.scheme).check(self.reads_profiles)?,
+            Some(secret) => Settings::from_secret(location.scheme, secret)?.check(self.process)?,
+            None => Settings::from_environment(location.scheme).check(self.process)?,
         });
-        for remark in settings.remarks() {
-            remark.tell_once();
-        }
 
         let connector = Throttled::new(settings.clone(), breaker);
         Ok(match settings.build(&location.bucket, &connector)? {

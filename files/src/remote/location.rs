@@ -1,4 +1,4 @@
-//! Parses URLs, and makes them safe to show.
+//! Parses URLs, and derives the names of their files.
 
 use url::Url;
 use vivat_shared::networks::Networks;
@@ -106,8 +106,11 @@ fn web(url: &str) -> Result<Location, &'static str> {
     })
 }
 
-/// Returns a URL without its query, which may contain a signature, and without the user and
-/// password before the host. In URLs of object stores `?` is a glob character, and stays.
+/// Returns the name of the file at a URL: it lacks the query, whose signature changes, and the user
+/// and password. In URLs of object stores `?` is a glob character, and stays.
+///
+/// Manifests and ledgers store these names, so they must not change. For a text that only mentions
+/// URLs, use [`vivat_shared::masking::masked`].
 pub fn shown(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else {
         return url.to_owned();

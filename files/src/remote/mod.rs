@@ -55,7 +55,6 @@ pub use object::{ObjectStat, RemoteObject, soon, upload};
 pub use peers::{DownloadPiece, Peer};
 pub use reader::RemoteFile;
 pub use requests::Requests;
-pub use settings::{SettingsRemark, show_settings_remarks};
 pub use stores::{ClientAccess, Stores, set_client_access};
 pub use tries::retry_for;
 pub use waiting::{Waiting, off_runtime};

@@ -13,7 +13,7 @@ use super::error::RemoteError;
 use super::location::{Location, Scheme};
 use super::object::RemoteObject;
 use super::secret_store::SecretStore;
-use super::settings::Settings;
+use super::settings::{ProcessKind, Settings};
 use crate::secrets::{JobSecrets, OwnCredentials, Secret, Secrets, UrlPrefix};
 
 /// Like the environment, whose credentials it adds to, this belongs to the whole process.
@@ -53,7 +53,12 @@ pub struct Stores {
 impl Stores {
     /// Returns the stores of a worker, for jobs that name no secret.
     pub fn new(networks: Networks, own: OwnCredentials, secrets: &Secrets) -> Self {
-        let clients = Clients::new(networks, secrets.are_callers(), Breakers::default());
+        let process = if secrets.are_callers() {
+            ProcessKind::Command
+        } else {
+            ProcessKind::Worker
+        };
+        let clients = Clients::new(networks, process, Breakers::default());
         Self {
             clients: Arc::new(clients),
             downloads: Downloads::default(),
@@ -72,8 +77,11 @@ impl Stores {
             Some(ClientAccess::Caller(secrets)) => (secrets.for_caller(), Fallback::KeysOrRole),
             Some(ClientAccess::WorkersHaveKeys) => (JobSecrets::default(), Fallback::Keys),
         };
-        let reads_profiles = secrets.are_callers();
-        let clients = Clients::new(Networks::default(), reads_profiles, Breakers::for_client());
+        let clients = Clients::new(
+            Networks::default(),
+            ProcessKind::Command,
+            Breakers::for_client(),
+        );
         Self {
             clients: Arc::new(clients),
             downloads: Downloads::default(),
@@ -118,10 +126,12 @@ impl Stores {
     pub(crate) fn has_keys_for(&self, scheme: Scheme) -> bool {
         let secrets = self.secrets.current().unwrap_or_default();
         let settings = Settings::from_environment(scheme);
-        let reads_profile = scheme == Scheme::S3 && self.clients.reads_profiles;
         secrets.iter().any(|secret| !secret.urls.is_empty())
             || settings.has_keys()
-            || reads_profile && settings.check(true).is_ok_and(|checked| checked.has_keys())
+            || scheme == Scheme::S3
+                && settings
+                    .check(self.clients.process)
+                    .is_ok_and(|checked| checked.has_keys())
     }
 
     /// Returns an object at a location.

@@ -274,10 +274,6 @@ impl JobSecrets {
             .collect())
     }
 
-    pub(crate) fn are_callers(&self) -> bool {
-        self.source.are_callers()
-    }
-
     /// Returns the current version of one of them.
     pub(crate) fn get(&self, name: &str) -> Result<Arc<Secret>, SecretError> {
         self.source

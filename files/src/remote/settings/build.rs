@@ -100,7 +100,7 @@ fn build(
     }
 }
 
-pub(super) fn s3_builder(settings: &Settings) -> AmazonS3Builder {
+fn s3_builder(settings: &Settings) -> AmazonS3Builder {
     let builder = configure(settings, AmazonS3Builder::with_config)
         // The library takes a container's URL only with a file of tokens. It gets an empty one, and
         // `ExplainingClient` fills in the token, which may also be in a variable or absent.
@@ -108,9 +108,6 @@ pub(super) fn s3_builder(settings: &Settings) -> AmazonS3Builder {
             AmazonS3ConfigKey::ContainerAuthorizationTokenFile,
             "/dev/null",
         )
-        // The library would follow `AWS_USE_DUALSTACK_ENDPOINT`, and move a working job to another
-        // server.
-        .with_use_dualstack_endpoint(false)
         .with_retry(no_retries());
     match settings.get("AWS_METADATA_ENDPOINT") {
         Some(url) => builder.with_metadata_endpoint(url.value.trim_end_matches('/')),

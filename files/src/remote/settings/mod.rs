@@ -10,8 +10,9 @@
 mod aws;
 mod build;
 mod names;
+#[cfg(test)]
+mod order_tests;
 mod profile;
-mod remarks;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -24,7 +25,6 @@ use rustls::pki_types::CertificateDer;
 use vivat_shared::details::WrongSetup;
 
 pub(super) use self::build::{Client, no_retries};
-pub use self::remarks::{SettingsRemark, show_settings_remarks};
 pub(super) use self::sources::Source;
 pub(super) use self::values::is_true;
 use super::error::RemoteError;
@@ -35,6 +35,15 @@ use crate::secrets::Secret;
 const IGNORED_IN_SECRETS: [&str; 2] = ["AWS_CREDENTIAL_EXPIRATION", "AWS_EC2_METADATA_DISABLED"];
 /// Google's empty token means "anonymous", and the library reads the emulator's URL itself.
 const KEPT_IF_EMPTY: [&str; 2] = ["GOOGLE_BEARER_TOKEN", "AZURITE_BLOB_STORAGE_URL"];
+
+/// For whom a process reaches stores.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ProcessKind {
+    /// It works for the user who has started it.
+    Command,
+    /// It runs the jobs of a cluster's users.
+    Worker,
+}
 
 /// Where a setting came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,7 +91,6 @@ pub(super) struct Settings {
     origin: Origin,
     /// The keys come from [`names::canonical`].
     values: BTreeMap<String, Setting>,
-    remarks: Vec<SettingsRemark>,
 }
 
 /// Settings from which a client may be made.
@@ -100,7 +108,6 @@ impl Settings {
             scheme,
             origin,
             values: BTreeMap::new(),
-            remarks: Vec::new(),
         }
     }
 
@@ -144,9 +151,8 @@ impl Settings {
     }
 
     /// Chooses the credentials, and checks every setting that the client will use.
-    pub(super) fn check(mut self, reads_profiles: bool) -> Result<CheckedSettings, RemoteError> {
-        let source =
-            sources::choose(&mut self, reads_profiles).map_err(|mistake| self.error(mistake))?;
+    pub(super) fn check(mut self, process: ProcessKind) -> Result<CheckedSettings, RemoteError> {
+        let source = sources::choose(&mut self, process).map_err(|mistake| self.error(mistake))?;
         values::check_all(&self).map_err(|mistake| self.error(mistake))?;
         let bundle = self.get("AWS_CA_BUNDLE").map(values::read_authorities);
         let authorities = bundle
@@ -267,10 +273,6 @@ impl CheckedSettings {
 
     pub(super) fn has_keys(&self) -> bool {
         self.settings.has_keys()
-    }
-
-    pub(super) fn remarks(&self) -> &[SettingsRemark] {
-        &self.settings.remarks
     }
 
     /// Returns true if the library asks for the machine's role again after a refusal.

@@ -72,7 +72,6 @@ pub(super) fn further(scheme: Scheme) -> &'static [&'static str] {
             "AWS_PROFILE",
             "AWS_SECURITY_TOKEN",
             "AWS_SHARED_CREDENTIALS_FILE",
-            "AWS_USE_DUALSTACK_ENDPOINT",
             "AWS_USE_FIPS_ENDPOINT",
         ],
         Scheme::Google => &[

@@ -4,142 +4,165 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::{env, io};
 
-use super::{Origin, Setting, Settings, SettingsRemark, values};
+use super::{Origin, Setting, Settings, values};
 
-/// The variables that name a profile. The first one wins.
-pub(super) const PROFILE_NAMES: [&str; 2] = ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"];
-/// A profile with one of these gets its keys from a service or a program.
-const INDIRECT: [&str; 6] = [
-    "role_arn",
-    "sso_session",
-    "sso_start_url",
-    "login_session",
-    "credential_process",
-    "web_identity_token_file",
-];
+/// The variables that name a profile.
+const PROFILE_NAMES: [&str; 2] = ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"];
+const CONFIG_FILE: &str = "AWS_CONFIG_FILE";
+const CREDENTIALS_FILE: &str = "AWS_SHARED_CREDENTIALS_FILE";
+const KEY_ID: &str = "aws_access_key_id";
+const SECRET_KEY: &str = "aws_secret_access_key";
+const IDENTITY_FILE: &str = "web_identity_token_file";
 const EXPORT: &str = "run eval \"$(aws configure export-credentials --format env)\" first";
 
 /// The settings below one heading. Those indented below `s3 =` are called `s3.NAME`.
 type Section = BTreeMap<String, String>;
 
+/// A profile. The default value has no settings.
+#[derive(Default)]
 pub(super) struct Profile {
     name: String,
-    section: Section,
-    /// Describes a line of its files that has no meaning. It may have been meant to hold keys.
-    syntax_error: Option<String>,
+    /// Its sections in the two files. That of the credentials overrides the other.
+    config: Section,
+    credentials: Section,
+    is_chosen: bool,
 }
 
-pub(super) struct ProfileKeys {
-    pub(super) id: Setting,
-    pub(super) secret: Setting,
-    pub(super) token: Option<Setting>,
+/// The credentials of a profile that Vivat can use.
+pub(super) enum ProfileCredentials {
+    Keys {
+        id: Setting,
+        secret: Setting,
+        token: Option<Setting>,
+    },
+    /// The file with the token.
+    WebIdentity(Setting),
 }
 
 impl Profile {
     /// Reads the profile that the settings name, or else `default`, which need not exist.
-    pub(super) fn read(settings: &mut Settings) -> Result<Self, String> {
+    pub(super) fn read(settings: &Settings) -> Result<Self, String> {
+        // AWS's own tools disagree on which of the two wins.
         if let [Some(first), Some(second)] = PROFILE_NAMES.map(|name| settings.get(name))
             && first.value != second.value
         {
-            let text = format!(
-                "{first} is used, although boto3 would take {}: unset one",
-                second.name
-            );
-            settings.remarks.push(SettingsRemark::new(text));
+            let other = &second.name;
+            return Err(format!(
+                "{first} and {other} name different profiles: unset one"
+            ));
         }
-        let config = IniFile::read(settings.get("AWS_CONFIG_FILE"), "config")?;
-        let credentials =
-            IniFile::read(settings.get("AWS_SHARED_CREDENTIALS_FILE"), "credentials")?;
-        let chosen = settings.first(&PROFILE_NAMES);
-        let name = chosen.map_or("default", |chosen| chosen.value.as_str());
-        let syntax_error = credentials.syntax_error.or(config.syntax_error);
+        let named = settings.first(&PROFILE_NAMES);
+        let name = named.map_or("default", |named| named.value.as_str());
+        let mut config = IniFile::read(settings.get(CONFIG_FILE), "config")?;
+        let mut credentials = IniFile::read(settings.get(CREDENTIALS_FILE), "credentials")?;
 
-        let parts = [
-            config.sections.get(&title(&format!("profile {name}"))),
-            config.sections.get(name).filter(|_| name == "default"),
-            credentials.sections.get(&title(name)),
-        ];
-        if let Some(chosen) = chosen
+        let bare = config.take(name).filter(|_| name == "default");
+        let in_config = [config.take(&format!("profile {name}")), bare];
+        let in_credentials = credentials.take(name);
+        if let Some(named) = named
             && name != "default"
-            && parts.iter().all(Option::is_none)
+            && in_credentials.is_none()
+            && in_config.iter().all(Option::is_none)
         {
-            return Err(syntax_error.unwrap_or_else(|| {
-                format!(
-                    "cannot use the AWS profile `{name}`: it has no keys or settings: check \
-                     {chosen}, or run `aws configure`"
-                )
-            }));
+            return Err(format!(
+                "{named} names a profile that does not exist: correct it, or run `aws configure`"
+            ));
         }
 
-        let mut section: Section = parts
-            .into_iter()
-            .flatten()
-            .flat_map(Section::clone)
-            .collect();
-        if let Some(name) = section.get("services")
-            && let Some(services) = config.sections.get(&title(&format!("services {name}")))
-        {
-            section.extend(services.clone());
-        }
-        Ok(Self {
+        let mut profile = Self {
             name: name.to_owned(),
-            section,
-            syntax_error,
-        })
+            config: in_config.into_iter().flatten().flatten().collect(),
+            credentials: in_credentials.unwrap_or_default(),
+            is_chosen: named.is_some()
+                || settings.first(&[CONFIG_FILE, CREDENTIALS_FILE]).is_some(),
+        };
+        if let Some(services) = profile.get("services") {
+            let section = config.take(&format!("services {}", services.value));
+            let section =
+                section.ok_or_else(|| format!("{services} names a section that does not exist"))?;
+            profile.config.extend(section);
+        }
+        Ok(profile)
     }
 
     pub(super) fn origin(&self) -> Origin {
         Origin::Profile(self.name.clone())
     }
 
+    /// Returns true if a variable names the profile, or one of its files.
+    pub(super) fn is_chosen(&self) -> bool {
+        self.is_chosen
+    }
+
     pub(super) fn get(&self, key: &str) -> Option<Setting> {
+        self.get_in(&self.credentials, key)
+            .or_else(|| self.get_in(&self.config, key))
+    }
+
+    fn get_in(&self, section: &Section, key: &str) -> Option<Setting> {
         Some(Setting {
             name: format!("`{key}`"),
-            value: self.section.get(key)?.clone(),
+            value: section.get(key)?.clone(),
             origin: self.origin(),
         })
     }
 
-    pub(super) fn endpoint(&self) -> Option<Setting> {
-        self.get("s3.endpoint_url")
+    /// Returns its server for a service like `s3`.
+    pub(super) fn endpoint(&self, service: &str) -> Option<Setting> {
+        self.get(&format!("{service}.endpoint_url"))
             .or_else(|| self.get("endpoint_url"))
     }
 
-    /// Returns the setting by which it gets its keys from a service or a program.
-    pub(super) fn indirect_key(&self) -> Option<&'static str> {
-        INDIRECT
-            .into_iter()
-            .find(|key| self.section.contains_key(*key))
+    /// Returns an error if it assumes a role with other credentials. That comes before all sources
+    /// but the keys in the environment.
+    pub(super) fn check_role(&self) -> Result<(), String> {
+        if self.get(IDENTITY_FILE).is_some() {
+            return Ok(());
+        }
+        self.refuse(&["role_arn"])
     }
 
-    /// Returns its keys, or an error if it has credentials that Vivat cannot read.
-    pub(super) fn keys(&self) -> Result<Option<ProfileKeys>, String> {
-        let indirect = self.indirect_key();
-        match (
-            self.get("aws_access_key_id"),
-            self.get("aws_secret_access_key"),
-            indirect,
-        ) {
-            // Keys beside a role only serve to assume it.
-            (Some(id), Some(secret), _) if indirect != Some("role_arn") => {
-                let token = self
-                    .get("aws_session_token")
-                    .or_else(|| self.get("aws_security_token"));
-                Ok(Some(ProfileKeys { id, secret, token }))
+    /// Returns its first credentials in the order of AWS's tools, or an error if Vivat cannot use
+    /// those.
+    pub(super) fn credentials(&self) -> Result<Option<ProfileCredentials>, String> {
+        if let Some(file) = self.get(IDENTITY_FILE) {
+            return Ok(Some(ProfileCredentials::WebIdentity(file)));
+        }
+        self.refuse(&["sso_account_id", "sso_role_name"])?;
+        if let Some(keys) = self.keys_in(&self.credentials)? {
+            return Ok(Some(keys));
+        }
+        self.refuse(&["login_session", "credential_process"])?;
+        if let Some(keys) = self.keys_in(&self.config)? {
+            return Ok(Some(keys));
+        }
+        // The single sign-on is incomplete, but the user has not meant the machine's role.
+        self.refuse(&["sso_session", "sso_start_url"])?;
+        Ok(None)
+    }
+
+    /// Returns the keys in one file. Keys and tokens of two files would not fit together.
+    fn keys_in(&self, section: &Section) -> Result<Option<ProfileCredentials>, String> {
+        let get = |key| self.get_in(section, key);
+        match (get(KEY_ID), get(SECRET_KEY)) {
+            (Some(id), Some(secret)) => {
+                let token = get("aws_session_token").or_else(|| get("aws_security_token"));
+                Ok(Some(ProfileCredentials::Keys { id, secret, token }))
             }
-            (_, _, Some(key)) => {
-                // Without the endpoint, the exported keys would be sent to AWS.
-                let also = self
-                    .endpoint()
-                    .map_or("", |_| ", and set AWS_ENDPOINT_URL to its `endpoint_url`");
-                let origin = self.origin();
-                Err(format!(
-                    "{origin} has `{key}`, and Vivat reads only keys: {EXPORT}{also}"
-                ))
-            }
-            (Some(id), _, None) => Err(format!("{id} needs `aws_secret_access_key`")),
-            (None, Some(secret), None) => Err(format!("{secret} needs `aws_access_key_id`")),
-            (None, None, None) => self.syntax_error.clone().map_or(Ok(None), Err),
+            (Some(id), None) => Err(format!("{id} needs `{SECRET_KEY}`")),
+            (None, Some(secret)) => Err(format!("{secret} needs `{KEY_ID}`")),
+            (None, None) => Ok(None),
+        }
+    }
+
+    /// Returns an error if it has one of these settings, which fetch keys from elsewhere.
+    fn refuse(&self, keys: &[&str]) -> Result<(), String> {
+        match keys.iter().find(|key| self.get(key).is_some()) {
+            Some(key) => Err(format!(
+                "{} has `{key}`, which Vivat cannot use: {EXPORT}",
+                self.origin()
+            )),
+            None => Ok(()),
         }
     }
 }
@@ -147,7 +170,6 @@ impl Profile {
 #[derive(Default)]
 struct IniFile {
     sections: BTreeMap<String, Section>,
-    syntax_error: Option<String>,
 }
 
 impl IniFile {
@@ -163,13 +185,20 @@ impl IniFile {
             _ => PathBuf::from(path),
         };
         match values::read_text(&path) {
-            Ok(text) => Ok(Self::parse(&text, &described)),
+            Ok(text) => Self::parse(&text, &described),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            // A service may have no access to any home, and then has no profile there.
+            Err(_) if variable.is_none() && !path.exists() => Ok(Self::default()),
             Err(error) => Err(format!("{described} cannot be read: {error}")),
         }
     }
 
-    fn parse(text: &str, described: &str) -> Self {
+    fn take(&mut self, heading: &str) -> Option<Section> {
+        self.sections.remove(&title(heading))
+    }
+
+    /// Refuses a line without a meaning. After a broken heading, keys would go to another profile.
+    fn parse(text: &str, described: &str) -> Result<Self, String> {
         let mut file = Self::default();
         let mut section: Option<&mut Section> = None;
         let mut parent: Option<(String, usize)> = None;
@@ -198,13 +227,13 @@ impl IniFile {
                 } else {
                     section.insert(key, value);
                 }
-            } else if indent == 0 && file.syntax_error.is_none() {
-                file.syntax_error = Some(format!(
+            } else if indent == 0 {
+                return Err(format!(
                     "line {number} of {described} must be a [heading], or NAME = VALUE below one"
                 ));
             }
         }
-        file
+        Ok(file)
     }
 }
 

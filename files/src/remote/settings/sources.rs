@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::{env, fmt};
 
 use super::names::{self, AZURE_ACCOUNT};
-use super::{Mistake, Settings, SettingsRemark, aws};
+use super::{Mistake, ProcessKind, Settings, aws};
 use crate::remote::location::Scheme;
 
 pub(super) const GCLOUD_FILE: &str = ".config/gcloud/application_default_credentials.json";
@@ -33,7 +33,7 @@ impl fmt::Display for Source {
     }
 }
 
-pub(super) fn choose(settings: &mut Settings, reads_profiles: bool) -> Result<Source, Mistake> {
+pub(super) fn choose(settings: &mut Settings, process: ProcessKind) -> Result<Source, Mistake> {
     // URLs name the buckets, and Vivat has timeouts of its own.
     for name in ["BUCKET", "CONTAINER_NAME", "TIMEOUT", "CONNECT_TIMEOUT"] {
         settings.take(&settings.prefixed(name));
@@ -47,7 +47,7 @@ pub(super) fn choose(settings: &mut Settings, reads_profiles: bool) -> Result<So
     }
 
     match settings.scheme {
-        Scheme::S3 => aws::choose(settings, reads_profiles),
+        Scheme::S3 => aws::choose(settings, process),
         Scheme::Google => Ok(choose_for_google(settings)?),
         Scheme::Azure => Ok(choose_for_azure(settings)?),
         Scheme::Web => Ok(Source::Unsigned),
@@ -65,23 +65,15 @@ pub(super) fn keep_first_keys(settings: &mut Settings) -> Option<Source> {
     Some(Source::Configured(settings.first(chosen)?.to_string()))
 }
 
-/// Returns the machine's role as the source. `unread` says which credentials it replaces.
-pub(super) fn machine(settings: &mut Settings, unread: Option<&str>) -> Source {
-    if let Some(unread) = unread {
-        let text = format!("Vivat asks for the machine's role, because {unread}");
-        settings.remarks.push(SettingsRemark::warning(text));
-    }
-    let advice = advice(settings.scheme, unread);
+fn machine(settings: &Settings) -> Source {
+    let advice = advice(settings.scheme);
     Source::Machine { advice }
 }
 
 /// Returns what to do without any credentials.
-pub(super) fn advice(scheme: Scheme, unread: Option<&str>) -> String {
+pub(super) fn advice(scheme: Scheme) -> String {
     let usual = names::usual_keys(scheme);
-    let unread = unread.map(|text| format!("; {text}")).unwrap_or_default();
-    format!(
-        "name a --secret whose `urls` cover this URL, or set {usual} where the job runs{unread}"
-    )
+    format!("name a --secret whose `urls` cover this URL, or set {usual} where the job runs")
 }
 
 pub(super) fn gcloud_file() -> Option<PathBuf> {
@@ -125,7 +117,7 @@ fn choose_for_google(settings: &mut Settings) -> Result<Source, String> {
     let described = match settings.key_set().and_then(|set| settings.first(set)) {
         Some(setting) => setting.to_string(),
         None if gcloud_file().is_some() => format!("~/{GCLOUD_FILE}"),
-        None => return Ok(machine(settings, None)),
+        None => return Ok(machine(settings)),
     };
     settings.remove(names::further(Scheme::Google));
     Ok(Source::Configured(described))
@@ -165,7 +157,7 @@ fn choose_for_azure(settings: &mut Settings) -> Result<Source, String> {
         return Ok(source);
     }
 
-    let unread = unread_azure_credentials(settings);
+    let unusable = unusable_azure_credentials(settings);
     settings.remove(&[
         "AZURE_FEDERATED_TOKEN_FILE",
         "AZURE_TENANT_ID",
@@ -175,18 +167,23 @@ fn choose_for_azure(settings: &mut Settings) -> Result<Source, String> {
         Source::Unsigned
     } else if settings.is_on("AZURE_USE_AZURE_CLI") {
         Source::Configured("the login of `az`".to_owned())
+    } else if let Some(problem) = unusable {
+        // The machine's identity would be another one than the user has chosen.
+        return Err(format!(
+            "{problem}, or unset it to use the machine's identity"
+        ));
     } else {
-        machine(settings, unread.as_deref())
+        machine(settings)
     })
 }
 
 /// Describes what looks like credentials in settings that have no complete set.
-fn unread_azure_credentials(settings: &Settings) -> Option<String> {
+fn unusable_azure_credentials(settings: &Settings) -> Option<String> {
     if let Some(key) = settings.first(&["AZURE_STORAGE_KEY", "AZURE_STORAGE_CONNECTION_STRING"]) {
         return Some(format!("{key} is not read: use AZURE_STORAGE_ACCOUNT_KEY"));
     }
     let part = settings.first(&["AZURE_CLIENT_SECRET", "AZURE_FEDERATED_TOKEN_FILE"])?;
     Some(format!(
-        "{part} needs both AZURE_CLIENT_ID and AZURE_TENANT_ID"
+        "{part} is incomplete: set both AZURE_CLIENT_ID and AZURE_TENANT_ID"
     ))
 }

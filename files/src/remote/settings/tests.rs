@@ -14,7 +14,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use super::{CheckedSettings, Client, Origin, Scheme, Settings, SettingsRemark, names};
+use super::{Client, Origin, ProcessKind, Scheme, Settings, names};
 
 /// The names of settings, without their store's prefix. `AZURE_USE_AZURE_CLI` would run a program.
 const NAMES: &str = "ACCESS_KEY_ID SECRET_ACCESS_KEY SESSION_TOKEN REGION DEFAULT_REGION BUCKET
@@ -80,10 +80,18 @@ impl HttpService for Offline {
     }
 }
 
+/// Returns empty settings that do not read the profiles of whoever runs the tests.
+fn without_profiles(scheme: Scheme) -> Settings {
+    let mut settings = Settings::new(scheme, Origin::Environment);
+    settings.set("AWS_CONFIG_FILE", "/dev/null");
+    settings.set("AWS_SHARED_CREDENTIALS_FILE", "/dev/null");
+    settings
+}
+
 /// Makes a client and some requests. Returns the message if the settings are refused.
 async fn refusal(settings: Settings) -> Option<String> {
     let built = settings
-        .check(false)
+        .check(ProcessKind::Command)
         .and_then(|checked| checked.build("b", &Offline::default()));
     let store: Box<dyn ObjectStore> = match built {
         Ok(Client::S3(store)) => Box::new(store),
@@ -108,7 +116,7 @@ async fn no_setting_panics_and_a_refusal_names_its_origin_but_not_its_value() {
     let mut random = StdRng::seed_from_u64(1);
 
     for (scheme, setup) in SETUPS {
-        let mut working = Settings::new(scheme, Origin::Environment);
+        let mut working = without_profiles(scheme);
         working.set(names::AZURE_ACCOUNT, "account");
         for (name, value) in setup.split(' ').filter_map(|pair| pair.split_once('=')) {
             let value = value.replace("FILE", file.path().to_str().unwrap());
@@ -142,37 +150,61 @@ async fn no_setting_panics_and_a_refusal_names_its_origin_but_not_its_value() {
 }
 
 /// Asks a store of S3 for an object, under one further setting.
-async fn ask_with(name: &str, value: &str) -> (CheckedSettings, Seen) {
-    let mut settings = Settings::new(Scheme::S3, Origin::Environment);
+async fn ask_with(name: &str, value: &str) -> Result<Seen, String> {
+    let mut settings = without_profiles(Scheme::S3);
     settings.set("AWS_ACCESS_KEY_ID", "a");
     settings.set("AWS_SECRET_ACCESS_KEY", "b");
     settings.set("AWS_REGION", "eu-west-1");
     settings.set(name, value);
-    let settings = settings.check(false).unwrap();
+    let settings = settings
+        .check(ProcessKind::Command)
+        .map_err(|error| error.to_string())?;
     let offline = Offline::default();
     let Ok(Client::S3(store)) = settings.build("b", &offline) else {
         panic!("{name}={value} gives no client of S3");
     };
     assert!(store.head(&Path::from("a")).await.is_err());
     let seen = offline.seen.lock().clone();
-    (settings, seen)
+    Ok(seen)
 }
 
 #[tokio::test]
-async fn switches_of_endpoints_get_a_remark_and_choose_no_other_server() {
-    for name in ["AWS_USE_DUALSTACK_ENDPOINT", "AWS_USE_FIPS_ENDPOINT"] {
-        for (value, is_on) in [("true", true), ("no switch", false)] {
-            let (settings, seen) = ask_with(name, value).await;
-            assert_eq!(seen.urls, ["https://s3.eu-west-1.amazonaws.com/b/a"]);
-            let is_named = |remark: &SettingsRemark| remark.text.contains(name);
-            assert_eq!(settings.remarks().iter().any(is_named), is_on, "{name}");
-        }
+async fn switches_of_endpoints_are_followed_or_refused() {
+    let (dualstack, fips) = ("AWS_USE_DUALSTACK_ENDPOINT", "AWS_USE_FIPS_ENDPOINT");
+    let seen = ask_with(dualstack, "true").await.unwrap();
+    assert_eq!(
+        seen.urls,
+        ["https://s3.dualstack.eu-west-1.amazonaws.com/b/a"]
+    );
+    assert!(ask_with(fips, "true").await.unwrap_err().contains(fips));
+    for name in [dualstack, fips] {
+        let seen = ask_with(name, "no switch").await.unwrap();
+        assert_eq!(seen.urls, ["https://s3.eu-west-1.amazonaws.com/b/a"]);
+    }
+}
+
+#[tokio::test]
+async fn credentials_of_azure_that_cannot_be_used_do_not_lead_to_the_machines_identity() {
+    for name in [
+        "AZURE_STORAGE_KEY",
+        "AZURE_STORAGE_CONNECTION_STRING",
+        "AZURE_CLIENT_SECRET",
+    ] {
+        let mut settings = Settings::new(Scheme::Azure, Origin::Environment);
+        settings.set(names::AZURE_ACCOUNT, "account");
+        settings.set(name, "a");
+        assert!(
+            refusal(settings)
+                .await
+                .is_some_and(|message| message.contains(name)),
+            "{name}"
+        );
     }
 }
 
 #[tokio::test]
 async fn user_agent_may_have_letters_beyond_ascii() {
-    let (_, seen) = ask_with("AWS_USER_AGENT", "Zoë's loader").await;
+    let seen = ask_with("AWS_USER_AGENT", "Zoë's loader").await.unwrap();
     assert_eq!(seen.user_agent.as_deref(), Some("Zo%C3%AB's loader"));
 }
 
@@ -191,10 +223,13 @@ fn no_text_of_a_profile_panics_or_is_quoted() {
         let mut text = format!("[default]\naws_access_key_id=a\naws_secret_access_key=b\n{start}");
         text.extend((0..3).map(|_| *pieces.choose(&mut random).unwrap()));
         fs::write(file.path(), &text).unwrap();
-        if let Err(error) = settings.clone().check(true) {
+        if let Err(error) = settings.clone().check(ProcessKind::Command) {
             let message = error.to_string();
+            let is_named = ["profile `default`", "AWS_CONFIG_FILE"]
+                .iter()
+                .any(|name| message.contains(name));
             assert!(
-                message.contains("profile `default`") && !message.contains("hunter2"),
+                is_named && !message.contains("hunter2"),
                 "{text}: {message}"
             );
         }

@@ -130,7 +130,7 @@ impl Form {
 }
 
 /// The ends of the names of the settings that are true or false.
-const SWITCHES: [&str; 17] = [
+const SWITCHES: [&str; 18] = [
     "ALLOW_HTTP",
     "ALLOW_INVALID_CERTIFICATES",
     "BUCKET_KEY_ENABLED",
@@ -145,6 +145,7 @@ const SWITCHES: [&str; 17] = [
     "SKIP_SIGNATURE",
     "UNSIGNED_PAYLOAD",
     "USE_AZURE_CLI",
+    "USE_DUALSTACK_ENDPOINT",
     "USE_EMULATOR",
     "USE_FABRIC_ENDPOINT",
     "VIRTUAL_HOSTED_STYLE_REQUEST",
