@@ -65,6 +65,7 @@ mod lenders;
 mod limits;
 mod main_job;
 mod manual;
+mod masked_output;
 mod membership;
 mod memory;
 mod model_jobs;
