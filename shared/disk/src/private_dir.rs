@@ -27,7 +27,8 @@ pub fn create_private_dir(path: &Path) -> io::Result<bool> {
     }
     match DirBuilder::new().mode(PRIVATE).create(path) {
         Ok(()) => Ok(true),
-        Err(_) if path.is_dir() => Ok(false),
+        // The empty path is the parent of a bare file name.
+        Err(_) if path.is_dir() || path.as_os_str().is_empty() => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -85,6 +86,7 @@ mod tests {
         assert!(create_private_dir(&new).unwrap());
         assert_eq!(mode(&new) & 0o777, 0o700);
 
+        assert!(!create_private_dir(Path::new("")).unwrap());
         assert!(!create_private_dir(open.path()).unwrap());
         assert_eq!(mode(open.path()), 0o2775);
         ensure_private_dir(open.path(), None).unwrap();
