@@ -135,7 +135,7 @@ impl Draft {
             let failure =
                 Failure::usage(format!("the workers cannot reach the Delta table {table}")).hint(
                     "name it as file:///PATH if every worker sees it, put it into an object store, \
-                 or start a worker here that may open it",
+                 or start a worker here that has it in --files",
                 );
             needed.push((table.to_owned(), failure));
         }
@@ -147,7 +147,7 @@ impl Draft {
             if is_only_new && !input.everyone {
                 let message = format!("--only-new: no worker can list `{}`", input.display);
                 let failure = Failure::usage(message).hint(
-                    "put the files into an object store, or start a worker here that may open them",
+                    "put the files into an object store, or start a worker here with them in --files",
                 );
                 needed.push((input.path.clone(), failure));
             }

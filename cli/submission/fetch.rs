@@ -52,7 +52,10 @@ impl Fetch {
                 "no worker can write to `{}`, and this command does not wait to fetch the result",
                 place.display
             ))
-            .hint("add --wait, or leave --output out: then the result is a dataset"));
+            .hint(
+                "add --wait, or leave --output out: then the result is a dataset. Workers write in \
+                 place where their --files allows it",
+            ));
         }
         let output = directory_output(&place, Owner::NOBODY, Layout::Files)?;
         let prepared = output.prepare(draft.overwrites());

@@ -136,7 +136,10 @@ pub async fn upload_and_submit(
                     "--reuse: no worker can read `{}`",
                     place.display
                 ))
-                .hint("use --output vivat://NAME, and fetch it with `vivat data get`"));
+                .hint(
+                    "use --output vivat://NAME, and fetch it with `vivat data get`; or start a \
+                     worker here that has it in --files",
+                ));
             }
             let fetch = Fetch::new(place, draft, waits)?;
             (OutputLocation::Dataset { name: None }, Some(fetch))

@@ -225,6 +225,15 @@ impl<'l> Features<'l> {
             && (step.kind() != StepKind::Query || self.has_word(&step.program))
     }
 
+    /// Returns false if the worker would run the step with a leak that a later release has closed.
+    /// It cannot refuse such a step, because nothing in it is new to the worker.
+    #[must_use]
+    pub fn is_safe_for(self, step: &StepSpec) -> bool {
+        [Feature::GuardedScripts, Feature::CleanLedgers]
+            .into_iter()
+            .all(|feature| self.has(feature) || !feature.is_needed_by(step))
+    }
+
     fn has_word(self, word: &str) -> bool {
         if IMPLIED_FEATURES.contains(&word) {
             return self.0.contains_key(RELEASE_LABEL);

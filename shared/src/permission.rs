@@ -111,6 +111,12 @@ pub fn refusal(worker: WorkerSettings<'_>, spec: &JobSpec, task: TaskId) -> Opti
     broken.map(|rule| rule.refusal)
 }
 
+/// Returns false if the worker must not get the task, even if no other worker may run it.
+#[must_use]
+pub fn is_safe(labels: &Labels, spec: &JobSpec, task: TaskId) -> bool {
+    deciding_step(spec, task).is_none_or(|step| Features::from_labels(labels).is_safe_for(step))
+}
+
 fn has_tables(worker: WorkerSettings<'_>, spec: &JobSpec, task: TaskId) -> bool {
     Features::from_labels(worker.labels).has_tables()
         || !deciding_step(spec, task).is_some_and(needs_tables)

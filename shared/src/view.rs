@@ -149,11 +149,13 @@ pub enum WaitReason {
     Stalled,
     /// The limit on the slots of the job's owner leaves no room for it.
     OwnerLimit,
+    /// All workers that could run it have a release that would leak its data.
+    WorkersTooOld,
 }
 
 impl WaitReason {
     /// All reasons.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::NoWorkers,
         Self::NoWorkerSeesPaths,
         Self::AllDraining,
@@ -167,6 +169,7 @@ impl WaitReason {
         Self::StoreAway,
         Self::Stalled,
         Self::OwnerLimit,
+        Self::WorkersTooOld,
     ];
 
     /// Returns the reason with this word; `None` if only a later release knows it.
@@ -218,6 +221,10 @@ impl WaitReason {
                 "all jobs of an owner share its slots; `vivat cluster limit` shows the limit, and \
                  an admin can raise it"
             }
+            Self::WorkersTooOld => {
+                "upgrade a worker, because older ones cannot run this job safely; `vivat node list` \
+                 shows their releases"
+            }
             Self::OutsideHours => {
                 "`vivat node show WORKER` shows the hours of a worker; or start one that works now"
             }
@@ -241,6 +248,7 @@ impl WaitReason {
             Self::NoSecrets => "WAITING_FOR_SECRETS",
             Self::StoreAway => "WAITING_FOR_STORE",
             Self::Stalled => "WAITING_FOR_STALLED_TASKS",
+            Self::WorkersTooOld => "WAITING_FOR_UPGRADED_WORKERS",
         }
     }
 }

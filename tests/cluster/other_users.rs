@@ -116,7 +116,8 @@ fn cluster_without_identities_refuses_other_users_on_every_port() {
     let get = |path: &str| {
         let script = format!(
             "exec 3<>/dev/tcp/{host}/{port}; \
-             printf 'GET {path} HTTP/1.1\\r\\nHost: {host}\\r\\nConnection: close\\r\\n\\r\\n' >&3; cat <&3"
+             printf 'GET {path} HTTP/1.1\\r\\nHost: {host}\\r\\n' >&3; \
+             printf 'Connection: close\\r\\n\\r\\n' >&3; cat <&3"
         );
         describe(&output_of(
             Command::new("bash")

@@ -17,7 +17,7 @@ const HOLDS_ITS_SLOT: [&str; 7] = [
     "-p",
     "mapper=sleep 600",
     "--output",
-    "never",
+    "vivat://never",
 ];
 
 /// A job with many tasks, each of which takes a while. It does not end during a test.

@@ -127,8 +127,9 @@ impl Checker<'_> {
             first.display()
         ))
         .hint(
-            "write file:///PATH if every worker sees it, or use an object store. Or store an input \
-             with `vivat data put NAME FILE`, and read and write vivat://NAME",
+            "write file:///PATH if every worker sees it and has it in --files, or use an object \
+             store. Or store an input with `vivat data put NAME FILE`, and read and write \
+             vivat://NAME",
         ))
     }
 

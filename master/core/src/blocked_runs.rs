@@ -13,12 +13,13 @@ use crate::scheduler::LivenessView;
 use crate::state::{Schedule, State};
 use crate::view::wait_reason;
 
-const NEED_A_PERSON: [WaitReason; 5] = [
+const NEED_A_PERSON: [WaitReason; 6] = [
     WaitReason::NoWorkers,
     WaitReason::NoWorkerSeesPaths,
     WaitReason::AllDraining,
     WaitReason::NoResources,
     WaitReason::NoSecrets,
+    WaitReason::WorkersTooOld,
 ];
 
 /// Since when each such run has waited. This is the leader's soft state: a new one counts anew.

@@ -24,7 +24,8 @@ impl WorkerDir {
             .ok_or(DirError::Damaged { path })
     }
 
-    /// Saves the list, and returns it. It is asked for under a lock, so that of two calls the later list stays.
+    /// Saves the list, and returns it. It is asked for under a lock, so that of two calls the later
+    /// list stays.
     pub(crate) fn save_revocations(
         &self,
         current: impl FnOnce() -> v1::ShutOut,

@@ -10,6 +10,7 @@ use std::collections::{BTreeSet, BinaryHeap};
 
 use vivat_shared::ids::{TaskKind, WorkerId};
 use vivat_shared::job::Policy;
+use vivat_shared::permission::is_safe;
 use vivat_shared::resources::Resources;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -164,7 +165,9 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     let sees = |worker: &Worker| match want.task.kind {
         TaskKind::Notify => worker.may_tell_of(want.job) && worker.has_secrets_to_notify(want.job),
         TaskKind::Plan | TaskKind::Map | TaskKind::Reduce | TaskKind::Close | TaskKind::Commit => {
-            worker.can_work_for(want.job) && has_resources(worker, &needs)
+            worker.can_work_for(want.job)
+                && has_resources(worker, &needs)
+                && is_safe(&worker.info.labels, &want.job.spec, want.task)
         }
     };
     let mut permits = capacities.permits(want.job, want.task);

@@ -2,7 +2,7 @@
 //! closed list, and `explain` shows each constraint with its numbers.
 
 use vivat_shared::ids::{JobId, TaskId, TaskKind, WorkerId};
-use vivat_shared::permission::RULES;
+use vivat_shared::permission::{RULES, is_safe};
 use vivat_shared::resources::Resources;
 use vivat_shared::secrets;
 use vivat_shared::settings::HOURS_LABEL;
@@ -279,7 +279,8 @@ fn unmet(
     let works = |worker: &&Worker| sees(worker) && would_run(worker, Occasion::LastResort);
     let needs = Resources::for_task(&job.spec, next);
     let has_secrets = |worker: &&Worker| works(worker) && worker.has_secrets_for(job);
-    let accepts = |worker: &&Worker| has_secrets(worker) && has_resources(worker, &needs);
+    let fits = |worker: &&Worker| has_secrets(worker) && has_resources(worker, &needs);
+    let accepts = |worker: &&Worker| fits(worker) && is_safe(&worker.info.labels, &job.spec, next);
     let accepting = || state.workers().filter(accepts);
     if !state.workers().any(|worker| is_live(&worker)) {
         return Some(WaitReason::NoWorkers);
@@ -293,8 +294,11 @@ fn unmet(
     if !state.workers().any(|worker| has_secrets(&worker)) {
         return Some(WaitReason::NoSecrets);
     }
-    if accepting().next().is_none() {
+    if !state.workers().any(|worker| fits(&worker)) {
         return Some(WaitReason::NoResources);
+    }
+    if accepting().next().is_none() {
+        return Some(WaitReason::WorkersTooOld);
     }
     // If no worker permits the task, one gets it anyway and refuses it.
     let any_permits = accepting().any(|worker| permits_for_job(state, worker, job, next));

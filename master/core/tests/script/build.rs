@@ -61,8 +61,8 @@ fn output(options: &Options<'_>) -> OutputLocation {
 
 /// Builds a specification. The options are `reducers`, `priority`, `attempts`, `timeout`, `host`,
 /// `output-host`, `steps`, `policy`, `inputs` (separated by commas), `dataset`, `overwrite`,
-/// `speculation`, `skip`, `program`, `setting`, `running`, `needs` and `network`. For steps see
-/// [`step`].
+/// `speculation`, `skip`, `program`, `command`, `setting`, `running`, `needs` and `network`. For
+/// steps see [`step`].
 pub fn spec(options: &Options<'_>) -> JobSpec {
     let steps = number(options, "steps", 1);
     let host = options.get("host");
@@ -131,6 +131,9 @@ fn step(options: &Options<'_>, at: usize) -> StepSpec {
     let needs = options
         .get("needs")
         .map(|amounts| (NEEDS.to_owned(), (*amounts).to_owned()));
+    let command = options
+        .get("command")
+        .map(|command| ("command".to_owned(), (*command).to_owned()));
     StepSpec {
         input,
         rounds_max: rounds.map_or(1, |rounds| rounds.parse().ok().unwrap()),
@@ -141,6 +144,7 @@ fn step(options: &Options<'_>, at: usize) -> StepSpec {
             .chain(limit)
             .chain(secrets)
             .chain(needs)
+            .chain(command)
             .collect(),
         ..StepSpec::once(program, reducers)
     }

@@ -142,7 +142,7 @@ impl Service<Uri> for Dialer {
     }
 }
 
-/// Refuses a listener of another user. One on another machine needs an identity, and says so itself.
+/// Refuses a listener of another user. One on another machine needs an identity, and says so.
 fn check_listener(address: SocketAddr) -> io::Result<()> {
     // Callers take the refusal for an address without a listener, and try again and again.
     static LOGGED: Once = Once::new();
