@@ -7,7 +7,7 @@
 use crate::script::last_part;
 
 /// With `-c` among their options, these run the first word after the options.
-const POSIX_SHELLS: [&str; 16] = [
+pub(crate) const POSIX_SHELLS: [&str; 16] = [
     "ash", "bash", "dash", "hush", "ksh", "lksh", "mksh", "oksh", "osh", "posh", "rbash", "rksh",
     "rzsh", "sh", "yash", "zsh",
 ];

@@ -246,4 +246,53 @@ mod tests {
             assert!(!is_refused(line, "-e\"'$(a)\\"), "{line}");
         }
     }
+
+    #[test]
+    fn script_that_starts_a_shell_gets_only_plain_names() {
+        for line in [
+            r#"python3 -c 'subprocess.run(["sh", "-c", "echo {name}"])'"#,
+            r#"python3 -c 'subprocess.Popen(["ssh", "host", "echo {name}"])'"#,
+            r#"python3 -c 'subprocess.run("echo {name}", shell=True)'"#,
+            r#"python3 '-cexec("{name}")'"#,
+            r#"node -e 'spawn("/bin/bash", ["-c", "echo {name}"])'"#,
+            r#"node -e 'require("child_process").exec("echo {name}")'"#,
+            r#"ruby -e 'f = "{name}"; %x(echo #{f})'"#,
+            r#"awk '{ "echo {name}" | getline line }'"#,
+            r#"awk '/"/ { printf("a;b") | "cat {name}" }'"#,
+            "awk '{ print 1,\n 2 | \"cat {name}\" }'",
+            r#"awk '{ n = $1 / 2; system("echo {name}") }'"#,
+        ] {
+            assert!(is_refused(line, "x;echo RAN"), "{line}");
+            assert!(!is_refused(line, "a.txt"), "{line}");
+        }
+    }
+
+    #[test]
+    fn script_that_only_looks_like_a_runner_gets_names_with_blanks() {
+        for line in [
+            r#"awk '/ERROR|WARN/ {print "{name}"}'"#,
+            r#"awk '{ print "{name}" "|" $0 } /a|system/ { n++ }'"#,
+            r#"python3 -c 'db.execute("select 1"); print("{name}")'"#,
+            r#"python3 -c 'model.eval(); print("retrieval {name}")'"#,
+            r#"python3 -c 'subprocess.Popen(["wc", "{}"], shell=False)'"#,
+            r#"node -p '/a/.exec("{name}")'"#,
+            r#"ruby -e 'printf "%x {name}", 1'"#,
+        ] {
+            assert!(!is_refused(line, "my notes.txt"), "{line}");
+        }
+    }
+
+    #[test]
+    fn in_python_only_the_open_quote_ends_a_string() {
+        for (code, is_ended) in [
+            (r#"print("{name}", 'a')"#, false),
+            (r#"print({'a': "{name}"})"#, false),
+            (r#"print('{name}', "a")"#, true),
+            (r#"print(f"{sizes['{name}']}")"#, true),
+            (r#"print('''a' "{name}''')"#, true),
+        ] {
+            let line = format!("python3 -c {}", shlex::try_quote(code).unwrap());
+            assert_eq!(is_refused(&line, "Zoe's.txt"), is_ended, "{code}");
+        }
+    }
 }

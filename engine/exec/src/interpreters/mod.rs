@@ -4,22 +4,12 @@
 //! So a name may have more signs there than in a shell's script. This is no parser of any of these
 //! languages: where it is unsure, it allows only the signs that a shell's script may get.
 
+mod runners;
+
 use crate::script::{is_script, last_part};
 use crate::shell_options::{Insertion, SCRIPT_SIGNS, Word, are_wrappers, is_plain, split_as_env};
 
 const QUOTES: [char; 3] = ['"', '\'', '`'];
-/// A script with one of these may pass its strings to a shell, or run them itself.
-const RUNNERS: [&str; 9] = [
-    "%x",
-    "eval",
-    "exec",
-    "getoutput",
-    "open3",
-    "popen",
-    "qx",
-    "shell",
-    "system",
-];
 /// The long options of Node.js whose value may look like the script.
 const NODE_MODULES: [&str; 4] = ["--experimental-loader", "--import", "--loader", "--require"];
 const NODE_CODE: [&str; 5] = ["--eval", "--print", "-e", "-p", "-pe"];
@@ -47,6 +37,15 @@ enum Takes {
     /// Another value, only in the same word.
     AttachedValue,
     Nothing,
+}
+
+/// A string that has begun and not ended.
+#[derive(Clone, Copy)]
+struct OpenString<'c> {
+    /// One quote, or Python's three.
+    quote: &'c str,
+    /// What it has so far.
+    text: &'c str,
 }
 
 impl Language {
@@ -120,16 +119,26 @@ impl Language {
     /// Returns true if a value stays text in this word with code.
     fn is_harmless(self, code: &str, insertion: &Insertion) -> bool {
         let (before, after) = code.split_at(insertion.offset);
-        let (value, quote) = (insertion.value.as_str(), self.open_quote(before));
+        let (value, string) = (insertion.value.as_str(), self.open_string(before));
+        let quote = string.map(|string| string.quote);
         // Perl puts the value of a variable like `@b` in the place of its name.
-        if self == Self::Perl && quote != Some('\'') && value.contains(['$', '@']) {
+        if self == Self::Perl && quote != Some("'") && value.contains(['$', '@']) {
             return false;
         }
         if self.may_run_strings(code) {
             return value.chars().all(is_plain);
         }
-        if quote.is_some() {
-            return !value.contains(|sign| self.acts_in_string(sign, code));
+        if let Some(string) = string {
+            // A pattern like `/"/` misleads `open_string`, so any quote of the script may be the
+            // one. Python has no such patterns, but an f-string has other strings in its braces.
+            let is_in_braces = string.text.matches('{').count() > string.text.matches('}').count();
+            let quotes = if self == Self::Python && !is_in_braces {
+                string.quote
+            } else {
+                code
+            };
+            let ends_it = |sign| QUOTES.contains(&sign) && quotes.contains(sign);
+            return !value.contains(|sign| ends_it(sign) || self.acts_in_string(sign));
         }
         // As in `s/^/{name}: /`.
         if self != Self::Python && before.contains('/') && after.contains('/') {
@@ -138,22 +147,33 @@ impl Language {
         value.chars().all(is_plain)
     }
 
-    /// Returns the quote of the string that is open at the end of some code.
-    fn open_quote(self, code: &str) -> Option<char> {
-        let (mut open, mut signs) = (None, code.chars());
-        while let Some(sign) = signs.next() {
+    /// Returns the string that is open at the end of some code.
+    fn open_string(self, code: &str) -> Option<OpenString<'_>> {
+        let (mut open, mut signs) = (None::<OpenString>, code.chars());
+        loop {
+            let rest = signs.as_str();
+            let Some(sign) = signs.next() else {
+                return open;
+            };
             match (open, sign) {
                 (_, '\\') => drop(signs.next()),
                 (None, '#') if self != Self::Node => drop(signs.find(|sign| *sign == '\n')),
-                (None, _) if QUOTES.contains(&sign) => open = Some(sign),
-                (Some(quote), _) if quote == sign => open = None,
+                (None, _) if QUOTES.contains(&sign) => {
+                    let is_triple = self == Self::Python && rest.starts_with(&rest[..1].repeat(3));
+                    let (quote, text) = rest.split_at(if is_triple { 3 } else { 1 });
+                    open = Some(OpenString { quote, text });
+                    signs = text.chars();
+                }
+                (Some(string), _) if rest.starts_with(string.quote) => {
+                    open = None;
+                    signs = rest[string.quote.len()..].chars();
+                }
                 (_, _) => {}
             }
         }
-        open
     }
 
-    fn acts_in_string(self, sign: char, code: &str) -> bool {
+    fn acts_in_string(self, sign: char) -> bool {
         let is_own = match self {
             Self::Awk => false,
             // Some strings have expressions in braces.
@@ -161,22 +181,7 @@ impl Language {
             // Their `open` also takes a command, or a file to write.
             Self::Perl | Self::Ruby => matches!(sign, '{' | '}' | '|' | '<' | '>' | '$'),
         };
-        // A pattern like `/"/` misleads `open_quote`, so any quote of the script may be the one.
-        let may_end_it = QUOTES.contains(&sign) && code.contains(sign);
-        is_own || may_end_it || sign == '\\' || sign.is_control()
-    }
-
-    fn may_run_strings(self, code: &str) -> bool {
-        let code = code.strip_prefix("--eval=").unwrap_or(code);
-        let code = code.to_lowercase().replace("||", "").replace(' ', "");
-        let has_command = match self {
-            Self::Awk => code.contains('|'),
-            Self::Perl | Self::Ruby => ["`", "\"|", "|\"", "'|", "|'"]
-                .iter()
-                .any(|signs| code.contains(signs)),
-            Self::Node | Self::Python => false,
-        };
-        has_command || RUNNERS.iter().any(|name| code.contains(name))
+        is_own || sign == '\\' || sign.is_control()
     }
 
     fn advice(self) -> &'static str {
