@@ -124,27 +124,25 @@ def test_profile_comes_after_variables_and_before_the_role(cloud: Cloud) -> None
 
 
 @pytest.mark.parametrize("is_named", [True, False])
-def test_worker_lends_a_profile_only_if_it_is_named_and_never_takes_the_role_instead(
+def test_worker_ignores_a_profile_unless_it_is_named(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch, is_named: bool
 ) -> None:
     (cloud.home / ".aws").mkdir()
     (cloud.home / ".aws/config").write_text(
         "[default]\naws_access_key_id = usual\naws_secret_access_key = x\n"
-        f"endpoint_url = {cloud.url}"
+        f"region = eu-north-1\nendpoint_url = {cloud.url}"
     )
     cloud.has_role = True
     for name in [name for name in os.environ if name.startswith("AWS_")]:
         monkeypatch.delenv(name)
     variables = [f"HOME={cloud.home}", f"AWS_METADATA_ENDPOINT={cloud.url}"]
-    variables += ["AWS_PROFILE=default"] if is_named else []
+    server = [f"AWS_ENDPOINT_URL={cloud.url}", "AWS_ALLOW_HTTP=true"]
+    variables += ["AWS_PROFILE=default"] if is_named else server
 
     with contextmanager(started)(cloud.home / "dev", "env", *variables) as cluster:
         error = cloud.sql(QUERY, f"--cluster={cluster.address}", f"--identity={cluster.identity}")
-    assert not cloud.asked_for_role
-    if is_named:
-        assert not error and cloud.signers == {("usual", "us-east-1")}
-    else:
-        assert "AWS_PROFILE=default" in error and not cloud.signers
+    assert not error and cloud.asked_for_role != is_named
+    assert cloud.signers == {("usual", "eu-north-1") if is_named else ("role", "us-east-1")}
 
 
 @pytest.mark.parametrize(

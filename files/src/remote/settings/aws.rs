@@ -55,13 +55,13 @@ pub(super) fn choose(settings: &mut Settings, process: ProcessKind) -> Result<So
     let profile = if settings.is_secret() {
         Profile::default()
     } else {
-        Profile::read(settings).map_err(Mistake::Unreadable)?
+        Profile::read(settings, process).map_err(Mistake::Unreadable)?
     };
     for (name, key) in PROFILE_DEFAULTS {
         add_default(settings, name, profile.get(key));
     }
 
-    let source = choose_credentials(settings, &profile, process)?;
+    let source = choose_credentials(settings, &profile)?;
     // A public bucket has nothing to do with the region of the user's account.
     if source != Source::Unsigned {
         add_default(settings, REGION, profile.get("region"));
@@ -72,11 +72,7 @@ pub(super) fn choose(settings: &mut Settings, process: ProcessKind) -> Result<So
 }
 
 /// Returns the first source that exists, and leaves its credentials in the settings.
-fn choose_credentials(
-    settings: &mut Settings,
-    profile: &Profile,
-    process: ProcessKind,
-) -> Result<Source, Mistake> {
+fn choose_credentials(settings: &mut Settings, profile: &Profile) -> Result<Source, Mistake> {
     if settings.is_unsigned() {
         settings.remove(&[
             KEY_ID,
@@ -92,14 +88,6 @@ fn choose_credentials(
 
     let is_from_profile = !settings.has(KEY_ID)
         && add_profile_credentials(settings, profile).map_err(Mistake::Unreadable)?;
-    if is_from_profile && process == ProcessKind::Worker && !profile.is_chosen() {
-        // All jobs would get the personal keys of whoever has started the worker.
-        return Err(Mistake::Unreadable(format!(
-            "the worker lends {} to jobs only if it is named: name a --secret, or start the worker \
-             with AWS_PROFILE=default",
-            profile.origin()
-        )));
-    }
     if let Some(source) = sources::keep_first_keys(settings) {
         settings.remove(&[CONTAINER_PATH, CONTAINER_URL]);
         return Ok(if is_from_profile {

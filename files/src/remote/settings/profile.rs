@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::{env, io};
 
-use super::{Origin, Setting, Settings, values};
+use super::{Origin, ProcessKind, Setting, Settings, values};
 
 /// The variables that name a profile.
 const PROFILE_NAMES: [&str; 2] = ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"];
@@ -41,7 +41,10 @@ pub(super) enum ProfileCredentials {
 
 impl Profile {
     /// Reads the profile that the settings name, or else `default`, which need not exist.
-    pub(super) fn read(settings: &Settings) -> Result<Self, String> {
+    ///
+    /// A worker reads a file only if a variable names it or the profile. Otherwise all jobs would
+    /// get the personal keys, region and server of whoever has started the worker.
+    pub(super) fn read(settings: &Settings, process: ProcessKind) -> Result<Self, String> {
         // AWS's own tools disagree on which of the two wins.
         if let [Some(first), Some(second)] = PROFILE_NAMES.map(|name| settings.get(name))
             && first.value != second.value
@@ -53,8 +56,13 @@ impl Profile {
         }
         let named = settings.first(&PROFILE_NAMES);
         let name = named.map_or("default", |named| named.value.as_str());
-        let mut config = IniFile::read(settings.get(CONFIG_FILE), "config")?;
-        let mut credentials = IniFile::read(settings.get(CREDENTIALS_FILE), "credentials")?;
+        let reads_home = process == ProcessKind::Command || named.is_some();
+        let read = |variable, usual_name| match settings.get(variable) {
+            None if !reads_home => Ok(IniFile::default()),
+            file => IniFile::read(file, usual_name),
+        };
+        let mut config = read(CONFIG_FILE, "config")?;
+        let mut credentials = read(CREDENTIALS_FILE, "credentials")?;
 
         let bare = config.take(name).filter(|_| name == "default");
         let in_config = [config.take(&format!("profile {name}")), bare];
