@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use vivat_shared::job::StepSpec;
-use vivat_shared::masking::{MASK, credential_variable, has_masked_url};
+use vivat_shared::masking::{MASK, credential_variable, has_masked_url, is_masked_variable};
 use vivat_view::failure::Failure;
 
 use super::secrets::SecretSource;
@@ -18,11 +18,10 @@ pub(super) fn check(
 ) -> Result<(), Failure> {
     let mut variables = BTreeSet::new();
     for (name, value) in steps.iter().flat_map(|step| &step.parameters) {
-        let variable = credential_variable(name, value);
-        if has_masked_url(value) || variable.is_some() && value == MASK {
+        if has_masked_url(value) || is_masked_variable(name, value) {
             return Err(masked_copy(&format!("parameter `{name}`")));
         }
-        variables.extend(variable);
+        variables.extend(credential_variable(name, value));
     }
     let is_masked = |text: &str| has_masked_url(text) || text.ends_with(&format!("/{MASK}"));
     if notify.is_some_and(is_masked) {

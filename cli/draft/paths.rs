@@ -11,7 +11,7 @@ use std::path::{Component, Path, PathBuf};
 
 use vivat_shared::dataset;
 use vivat_shared::job::{HostIdentity, InputPattern, OutputLocation, Visibility, is_url};
-use vivat_shared::masking::has_masked_url;
+use vivat_shared::masking::{has_masked_url, is_signed_output};
 use vivat_view::failure::Failure;
 
 use super::{credentials, piped};
@@ -53,6 +53,13 @@ impl Location {
         }
         if has_masked_url(typed) {
             return Err(credentials::masked_copy(what));
+        }
+        // It would become part of the objects' names, which every reader of the job gets.
+        if what == "output" && is_signed_output(typed) {
+            return Err(
+                Failure::usage("the URL of the output has credentials in it")
+                    .hint("remove the password or signature, and give the job a --secret"),
+            );
         }
         if let Some(rest) = typed.strip_prefix("file://") {
             let path = rest.strip_prefix("localhost").unwrap_or(rest);
@@ -260,5 +267,13 @@ mod tests {
         ] {
             assert_eq!(parse(typed).unwrap_err().exit, 2, "{typed}");
         }
+    }
+
+    #[test]
+    fn output_with_a_password_or_a_signature_is_refused() {
+        let parse = |typed| Location::parse(typed, "output", Path::new("/"));
+        assert!(parse("s3://id:se/cret@b/out").is_err());
+        assert!(parse("az://c/out?sv=1&sig=2").is_err());
+        assert!(parse("s3://b/out;v=2").is_ok());
     }
 }

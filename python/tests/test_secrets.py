@@ -183,3 +183,36 @@ def test_flow_and_its_error_show_no_password_or_query() -> None:
     assert "over https://***@host.invalid/a.csv?***;" in repr(flow)
     with pytest.raises(vivat.UsageError, match=r"postgres://\*\*\*@db"):
         vivat.files("postgres://ada:hunter2@db/shop").collect()
+
+
+def test_flow_masks_the_urls_that_the_command_masks() -> None:
+    """These are the single URLs among the cases in `shared/src/masking/mod.rs`."""
+    for url, expected in [
+        ("postgres://ada:pw@db:5432/x", "postgres://***@db:5432/x"),
+        ("redis://:pw@db", "redis://***@db"),
+        ("smtp://ada@lab.org:pw@host", "smtp://***@host"),
+        ("db://ada:1234@host", "db://***@host"),
+        ("s3://id:se/cr@e/t@bucket/out", "s3://***@bucket/out"),
+        ("db://ada:p#'?\"w@host", "db://***@host"),
+        ("db://ada:/pw@host", "db://***@host"),
+        ("git+https://token@host/x", "git+https://***@host/x"),
+        ("HTTPS://h/a?sig=1", "HTTPS://h/a?***"),
+        ("https://h?token", "https://h?***"),
+        ("https://a:b@h/?to=a@b&sig=1#x", "https://***@h/?***"),
+        ("https://h/?next=https://a:b@c&sig=1", "https://h/?***"),
+        ("https://h/#access_token=1", "https://h/#***"),
+        ("jdbc:db://h:1;password=pw", "jdbc:db://h:1;***"),
+        ("az://c/out?user=a@b&sig=1", "az://c/out?***"),
+    ]:
+        assert f"over {expected};" in repr(vivat.files(url))
+    for url in [
+        "s3://b/year=202?/month=0?/a?.csv",
+        "s3://bucket/ann@lab/out",
+        "https://host:8443/@scope/a:b@c",
+        "http://[::1]:80/a@b",
+        "mongodb://a:1,b:2/x@y",
+        "ssh://git@host/x",
+        "file:///a:b@c?d=e",
+        "https://host/page#heading",
+    ]:
+        assert f"over {url};" in repr(vivat.files(url))

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Callable, Generic, TypeVar, overload
 from vivat import batches, groups, mapreduce, shuffles, sinks
 from vivat import plan as planned
 from vivat._client.command import unknown_keyword
+from vivat._client.masking import masked_url
 from vivat._flows import flow_job, running, saving
 from vivat._flows.staging import Branch
 from vivat._flows.taking import taken
@@ -81,9 +82,7 @@ class Flow(Generic[T]):
 
     def __repr__(self) -> str:
         # Notebooks keep this text, and a URL may have a password or a signature.
-        names = [re.sub(r"(?<=://)[^/]*(?=@)", "***", name) for name in self._inputs]
-        names = [re.sub(r"^(https?://[^?]*\?).+", r"\1***", name) for name in names]
-        over = ", ".join(names) or self._plan.source
+        over = ", ".join(map(masked_url, self._inputs)) or self._plan.source
         if self._sides:
             over = "a join" if self._join else "a union"
         elif self._branches:

@@ -10,7 +10,7 @@ use vivat_client::LeaderClient;
 use vivat_files::remote::{ClientAccess, set_client_access};
 use vivat_shared::compat::Figures;
 use vivat_shared::dataset::SCHEME;
-use vivat_shared::job::{JobSpec, OutputLocation, StepSpec, is_url};
+use vivat_shared::job::{JobSpec, StepSpec, is_url};
 use vivat_shared::query::QUERY;
 use vivat_shared::secrets;
 use vivat_shared::shown::shown;
@@ -38,12 +38,8 @@ const SHOWN_BYTES_MAX: u64 = 256 << 20;
 /// Prints the parts in their order, or one table that is made of them.
 pub async fn output(app: &App, client: &LeaderClient, args: OutputArgs) -> Result<(), Failure> {
     let job = args.job.job;
-    let (mut view, spec) = client.get_submitted_job(job).await?;
+    let (view, spec) = client.get_submitted_job(job).await?;
     check_success(&view)?;
-    // A view masks the part of a prefix that looks like a query.
-    if let Some(OutputLocation::Objects { url }) = spec.as_ref().map(|spec| &spec.output) {
-        view.output.clone_from(url);
-    }
     if spec.as_ref().and_then(TableOutput::from_spec).is_some() {
         let place = shown(&view.output);
         return Err(

@@ -4,6 +4,7 @@
 //! its serialized form, so a new field is masked without being named here.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use serde::Serialize;
@@ -13,7 +14,7 @@ use tonic::Status;
 use vivat_proto::v1;
 use vivat_shared::details::{Details, Group};
 use vivat_shared::job::JobSpec;
-use vivat_shared::masking::{self, mask, mask_parameter, masked_webhook};
+use vivat_shared::masking::{self, mask, mask_parameter, masked_output, masked_webhook};
 use vivat_shared::notify::Notify;
 use vivat_shared::schedule::ScheduleReport;
 use vivat_shared::view::JobView;
@@ -21,7 +22,11 @@ use vivat_shared::view::JobView;
 /// Returns a job as clients get it.
 pub(super) fn job(mut view: JobView) -> Result<v1::Job, Status> {
     let details = masked_details(std::mem::take(&mut view.details));
+    let output = masked_output(&std::mem::take(&mut view.output));
+    let output_path = masked_output(&std::mem::take(&mut view.output_path));
     Ok(JobView {
+        output,
+        output_path,
         details,
         ..texts(view)?
     }
@@ -44,6 +49,10 @@ pub(super) fn schedule(mut report: ScheduleReport, job: &JobSpec) -> ScheduleRep
 pub(super) fn texts<T: Serialize + DeserializeOwned>(view: T) -> Result<T, Status> {
     // The error could quote the text.
     let failed = |_| Status::internal("cannot mask the credentials in the answer");
+    // Most jobs have nothing to mask, and a text costs far less than a tree of values.
+    if !masking::may_need_mask(&serde_json::to_string(&view).map_err(failed)?) {
+        return Ok(view);
+    }
     let mut value = serde_json::to_value(&view).map_err(failed)?;
     if mask_value(&mut value, "") {
         serde_json::from_value(value).map_err(failed)
@@ -74,6 +83,11 @@ fn mask_value(value: &mut Value, name: &str) -> bool {
                     name = masked;
                     has_changed = true;
                 }
+                // Counters whose names differ only in what is masked become one.
+                let known = fields.get(&name).and_then(Value::as_u64);
+                if let (Some(known), Some(count)) = (known, field.as_u64()) {
+                    field = known.saturating_add(count).into();
+                }
                 fields.insert(name, field);
             }
         }
@@ -95,15 +109,15 @@ fn masked_details(details: Details) -> Details {
 
     let mut result = Details::default();
     for (kind, group) in details.groups() {
-        let values = group.values.iter().map(|(key, message)| {
-            let masked = masked_message(message).unwrap_or_else(|| message.clone());
-            (masking::masked(key).into_owned(), masked)
-        });
-        let group = Group {
-            values: values.collect(),
-            ..*group
-        };
-        result.merge_group(kind, &group);
+        let with_values = |values| Group { values, ..*group };
+        // A group without values still tells of an overflow.
+        result.merge_group(kind, &with_values(BTreeMap::new()));
+        // Keys may be equal once they are masked. The rule of their kind then merges the values.
+        for (key, message) in &group.values {
+            let message = masked_message(message).unwrap_or_else(|| message.clone());
+            let key = masking::masked(key).into_owned();
+            result.merge_group(kind, &with_values([(key, message)].into()));
+        }
     }
     result
 }
@@ -174,6 +188,7 @@ fn masked_word(word: &str, job: &JobSpec) -> String {
 #[cfg(test)]
 mod tests {
     use prost::Message;
+    use vivat_shared::details::{Detail, Rule};
     use vivat_shared::job::OutputLocation;
 
     use super::*;
@@ -222,5 +237,40 @@ mod tests {
         ] {
             assert_eq!(masked_line(line, &job), expected);
         }
+    }
+
+    #[derive(Clone, PartialEq, Message)]
+    struct Reads {
+        #[prost(string, tag = "1")]
+        url: String,
+        #[prost(uint64, tag = "2")]
+        count: u64,
+    }
+
+    impl Detail for Reads {
+        const KIND: &'static str = "reads";
+        const RULE: Rule = Rule {
+            keys_max: 2,
+            ..Rule::SUM
+        };
+
+        fn key(&self) -> String {
+            self.url.clone()
+        }
+    }
+
+    #[test]
+    fn counts_whose_names_are_masked_alike_are_added() {
+        let counts = [("http://h?a=1".to_owned(), 2), ("http://h?a=2".into(), 3)];
+        let url = "http://h?***".to_owned();
+        let counters = texts(BTreeMap::from(counts.clone())).unwrap();
+        assert_eq!(counters, [(url.clone(), 5)].into());
+
+        let mut details = Details::default();
+        for (url, count) in counts {
+            details.add(&Reads { url, count });
+        }
+        let all: Vec<Reads> = masked_details(details).all().collect();
+        assert_eq!(all, [Reads { url, count: 5 }]);
     }
 }

@@ -2,13 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use super::{MASK, SEPARATOR, mask, mask_parameter, masked};
+use super::{MASK, SEPARATOR, mask, mask_parameter, masked, masked_ranges};
 use crate::job::{JobSpec, OutputLocation};
 use crate::notify::Notify;
 use crate::submission::Submission;
 
 /// Chat services put a token of at least this length into the path of a webhook.
 const PATH_TOKEN_BYTES_MIN: usize = 16;
+/// The fields of a query that have a signature or a password, in lower case.
+const SIGNATURE_FIELDS: [&str; 5] = [
+    "password",
+    "sig",
+    "signature",
+    "x-amz-signature",
+    "x-goog-signature",
+];
 
 /// Returns a specification for display. It must not be run.
 #[must_use]
@@ -26,7 +34,7 @@ pub fn masked_spec(spec: &JobSpec) -> JobSpec {
         mask_parameters(&mut step.parameters);
     }
     if let OutputLocation::Objects { url } = &mut spec.output {
-        mask(url);
+        *url = masked_output(url);
     }
     match &mut spec.notify {
         Some(Notify::Webhook { url }) => *url = masked_webhook(url),
@@ -34,6 +42,27 @@ pub fn masked_spec(spec: &JobSpec) -> JobSpec {
         None => {}
     }
     spec
+}
+
+/// Returns true if the URL of an output has a password or a signature. Clients refuse those.
+#[must_use]
+pub fn is_signed_output(url: &str) -> bool {
+    masked_ranges(url).into_iter().any(|range| {
+        let pairs = url[range.clone()].split(['&', ';', '?', '#']);
+        let mut names = pairs.filter_map(|pair| Some(pair.split_once('=')?.0.to_ascii_lowercase()));
+        url[range.end..].starts_with('@') || names.any(|name| SIGNATURE_FIELDS.contains(&&*name))
+    })
+}
+
+/// Returns an output as clients get it. They open it, so a prefix like `s3://b/out;v=2` stays.
+/// Only a job from an older client can have a signature here.
+#[must_use]
+pub fn masked_output(output: &str) -> String {
+    if is_signed_output(output) {
+        masked(output).into_owned()
+    } else {
+        output.to_owned()
+    }
 }
 
 /// Returns what the user has typed, for display.
@@ -80,6 +109,21 @@ mod tests {
             ("https://h/services/T0/0123456789abcdef", "https://h/***"),
         ] {
             assert_eq!(masked_webhook(url), expected);
+        }
+    }
+
+    #[test]
+    fn output_stays_unless_it_has_a_password_or_a_signature() {
+        for (url, expected) in [
+            ("s3://b/out;v=2", "s3://b/out;v=2"),
+            ("s3://b/run#id=7", "s3://b/run#id=7"),
+            ("az://c/out?sv=1&sig=2", "az://c/out?***"),
+            ("s3://b/out?X-Amz-Signature=1", "s3://b/out?***"),
+            ("s3://id:se/cret@b/out", "s3://***@b/out"),
+        ] {
+            let output = |url: &str| OutputLocation::Objects { url: url.into() };
+            let spec = JobSpec::new(Vec::new(), Vec::new(), output(url));
+            assert_eq!(masked_spec(&spec).output, output(expected));
         }
     }
 }

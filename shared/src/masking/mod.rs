@@ -11,8 +11,12 @@ mod variables;
 use std::borrow::Cow;
 use std::ops::Range;
 
-pub use self::jobs::{masked_spec, masked_submission, masked_webhook};
-pub use self::variables::{credential_variable, mask_parameter};
+pub use self::jobs::{
+    is_signed_output, masked_output, masked_spec, masked_submission, masked_webhook,
+};
+pub use self::variables::{
+    credential_variable, is_masked_variable, is_sensitive_variable, mask_parameter,
+};
 
 /// What stands in the place of a credential.
 pub const MASK: &str = "***";
@@ -45,6 +49,14 @@ pub fn masked(text: &str) -> Cow<'_, str> {
     }
     result.push_str(&text[done..]);
     Cow::Owned(result)
+}
+
+/// Returns false if nothing in a serialized view needs a mask. This is only a quick search for the
+/// signs that all masked URLs and variables have.
+#[must_use]
+pub fn may_need_mask(json: &str) -> bool {
+    json.contains(variables::PREFIX)
+        || json.contains(SEPARATOR) && json.contains(['@', '?', '#', ';', '…'])
 }
 
 /// Masks a text in place.
@@ -239,6 +251,7 @@ mod tests {
         ] {
             assert_eq!(masked(text), expected);
             assert!(matches!(masked(expected), Cow::Borrowed(_)), "{expected}");
+            assert!(may_need_mask(text), "{text}");
             assert!(has_masked_url(expected) && !has_masked_url(text), "{text}");
         }
     }

@@ -12,7 +12,7 @@ use vivat_files::secrets::JobSecrets;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
-use vivat_shared::masking::{credential_variable, masked_ranges};
+use vivat_shared::masking::{is_sensitive_variable, masked_ranges};
 
 /// A worker does not learn of the end of every job, so the least recently used ones are dropped.
 const JOBS_MAX: usize = 256;
@@ -25,10 +25,28 @@ pub(super) struct MaskCache(Mutex<Vec<(JobId, Arc<Mutex<Masks>>)>>);
 struct Masks {
     /// What the latest command got. Most commands get the same, which is masked already.
     latest: BTreeMap<String, String>,
+    /// The credentials in the job's parameters.
+    typed: Vec<String>,
     /// The values that commands have got.
     commands: Mask,
     /// Also the keys for object stores, which a server may quote in an error.
     failures: Mask,
+}
+
+impl Masks {
+    /// Masks all that commands get now. It takes one call of `add`, because each call keeps only
+    /// some of the earlier values.
+    fn add_current(&mut self) {
+        let current = self.latest.iter().chain(unnamed(&self.typed));
+        self.commands.add(current.clone());
+        self.failures.add(current);
+    }
+}
+
+/// Gives values an empty name, so that none of them counts as a harmless host or region.
+fn unnamed(values: &[String]) -> impl Iterator<Item = (&String, &String)> + Clone {
+    static NO_NAME: String = String::new();
+    values.iter().map(|value| (&NO_NAME, value))
 }
 
 impl fmt::Debug for Masks {
@@ -53,10 +71,11 @@ impl MaskCache {
 
         let masked = MaskedSecrets { secrets, masks };
         {
-            // Without a name, no value counts as a harmless host or region.
-            let (name, mut masks) = (String::new(), masked.masks.lock());
-            masks.commands.add(typed.iter().map(|value| (&name, value)));
-            masks.failures.add(typed.iter().map(|value| (&name, value)));
+            let mut masks = masked.masks.lock();
+            if masks.typed != typed {
+                masks.typed = typed;
+                masks.add_current();
+            }
         }
         masked.note_values();
         // Commands on other workers may have put them into records.
@@ -74,7 +93,7 @@ impl MaskCache {
 fn credentials_in_parameters(spec: &JobSpec) -> Vec<String> {
     let mut found = Vec::new();
     for (name, value) in spec.steps.iter().flat_map(|step| &step.parameters) {
-        if credential_variable(name, value).is_some() {
+        if is_sensitive_variable(name, value) {
             found.push(value.clone());
         }
         for range in masked_ranges(value) {
@@ -106,9 +125,8 @@ impl MaskedSecrets {
             .map_err(|error| error.to_string())?;
         let mut masks = self.masks.lock();
         if masks.latest != variables {
-            masks.commands.add(&variables);
-            masks.failures.add(&variables);
             masks.latest.clone_from(&variables);
+            masks.add_current();
         }
         Ok(variables)
     }
@@ -144,7 +162,8 @@ impl MaskedSecrets {
         // A secret that is gone has no new values.
         let secrets = self.secrets.current().unwrap_or_default();
         let variables = secrets.iter().flat_map(|secret| &secret.env);
-        self.masks.lock().failures.add(variables);
+        let masks = &mut *self.masks.lock();
+        masks.failures.add(variables.chain(unnamed(&masks.typed)));
     }
 
     /// Returns a message without the values.
@@ -181,5 +200,48 @@ impl MaskedSecrets {
             | FailureCause::TooManySkipped { .. } => {}
         }
         cause
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use vivat_files::secrets::Secrets;
+    use vivat_shared::job::{OutputLocation, StepSpec};
+
+    use super::*;
+
+    #[test]
+    fn every_attempt_masks_all_values_of_a_large_secret_and_of_the_parameters() {
+        let folder = tempfile::tempdir().unwrap();
+        let values = Vec::from_iter((0..400).map(|number| format!("value-{number:03}")));
+        let lines = values.iter().enumerate();
+        let lines = Vec::from_iter(lines.map(|(number, value)| format!("V{number} = '{value}'")));
+        let file = folder.path().join("big.toml");
+        fs::write(&file, format!("[env]\n{}", lines.join("\n"))).unwrap();
+        let secrets = Secrets::from_caller(&[file.display().to_string()]).unwrap();
+
+        for typed in [None, Some("zz-typed".to_owned())] {
+            let mut step = StepSpec::once("each", 1);
+            let parameter = typed
+                .clone()
+                .map(|value| ("env.API_TOKEN".to_owned(), value));
+            step.parameters.extend(parameter);
+            let output = OutputLocation::Dataset { name: None };
+            let spec = JobSpec::new(Vec::new(), vec![step], output);
+
+            let cache = MaskCache::default();
+            for _attempt in 0..2 {
+                let masked = cache.attach(JobId(1), secrets.for_caller(), &spec);
+                assert_eq!(masked.variables().unwrap().len(), values.len());
+                let texts = masked.masked_texts();
+                for value in values.iter().chain(&typed) {
+                    assert!(texts.contains(value), "{value}");
+                }
+                assert_eq!(masked.mask("value-399"), "***");
+                assert_eq!(masked.mask("zz-typed") == "***", typed.is_some());
+            }
+        }
     }
 }
