@@ -229,3 +229,26 @@ def test_ledger_has_no_value_of_the_loaded_rows() -> None:
     stored = pa.CompressedInputStream(packed, "zstd").read()
     assert b"born" in stored
     assert [value for value in values if value.encode() in stored] == []
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        ["select 3 as n, 'new' as c", "--output=lake", "--parts-format=delta", "--overwrite"],
+        ["optimize 'lake'"],
+        ["delete from 'lake' where n = 1"],
+    ],
+)
+def test_new_files_of_a_table_get_the_modes_of_its_old_ones(change: list[str]) -> None:
+    for numbers in ([1, 2], [4, 5]):
+        table = pa.table({"n": numbers, "c": ["a", "a"]})
+        deltalake.write_deltalake(TABLE, table, mode="append", partition_by="c")
+    old = files()
+    for path in old:
+        path.chmod(0o640 if path.parent == LOG else 0o600)
+
+    subprocess.run([binary(), "sql", *change], check=True)
+    new = files() - old
+    data = {path for path in new if path.suffix == ".parquet"}
+    assert {path.stat().st_mode & 0o777 for path in data} == {0o600}
+    assert {path.stat().st_mode & 0o777 for path in new - data} == {0o640}

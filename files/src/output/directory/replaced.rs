@@ -27,27 +27,40 @@ const EXECUTE: u32 = 0o111;
 const READ: u32 = 0o444;
 
 /// The file whose rights a new one takes over.
+#[derive(Debug)]
 pub(super) struct Replaced {
     found: Metadata,
     acl: Option<Vec<u8>>,
 }
 
 impl Replaced {
-    fn at(path: &Path) -> Option<Self> {
+    fn from_path(path: &Path) -> Option<Self> {
         let found = path.symlink_metadata().ok().filter(Metadata::is_file)?;
         let acl = read_acl(path, ACCESS_ACL);
         Some(Self { found, acl })
     }
 
-    /// Returns the most private of some parts of a folder, or else a part of one of its partitions.
     fn among_parts(folder: &Path) -> Option<Self> {
+        Self::among(folder, &|name, _| name.starts_with(PART))
+    }
+
+    /// Returns a file of a Delta table whose name has this ending.
+    pub(super) fn among_table_files(folder: &Path, ending: &str) -> Option<Self> {
+        // Another task may have just created an empty file, which does not have its rights yet.
+        Self::among(folder, &|name, file| {
+            name.ends_with(ending) && file.len() > 0
+        })
+    }
+
+    /// Returns the most private of some files of a folder, or else one in one of its partitions.
+    fn among(folder: &Path, is_sample: &dyn Fn(&str, &Metadata) -> bool) -> Option<Self> {
         let (mut parts, mut partitions) = (Vec::new(), Vec::new());
         for entry in fs::read_dir(folder).ok()?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             if name.contains('=') && entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 partitions.push(entry.path());
-            } else if name.starts_with(PART) {
-                parts.extend(Self::at(&entry.path()));
+            } else if entry.metadata().is_ok_and(|file| is_sample(&name, &file)) {
+                parts.extend(Self::from_path(&entry.path()));
             }
             if parts.len() + partitions.len() == SAMPLES_MAX {
                 break;
@@ -59,7 +72,7 @@ impl Replaced {
             .or_else(|| {
                 partitions
                     .iter()
-                    .find_map(|folder| Self::among_parts(folder))
+                    .find_map(|folder| Self::among(folder, is_sample))
             })
     }
 
@@ -71,6 +84,13 @@ impl Replaced {
     /// have the group that its folder gives.
     pub(super) fn keeps_group(&self) -> bool {
         self.acl.is_some() || (self.mode() & GROUP) >> 3 != self.mode() & OTHERS
+    }
+
+    /// Creates a file that does not exist, and that is never more open than this one.
+    pub(super) fn create_alike(&self, path: &Path) -> io::Result<File> {
+        let file = create_private(path)?;
+        self.apply(&file, self.mode())?;
+        Ok(file)
     }
 
     /// Gives a finished file these rights. `own_mode` is a mode that its command has chosen.
@@ -107,6 +127,14 @@ impl Replaced {
         }
         Ok(mode)
     }
+}
+
+fn create_private(path: &Path) -> io::Result<File> {
+    File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)
 }
 
 /// Returns the mode of a file that replaces one with `old`, if its command has given it `own`.
@@ -152,7 +180,7 @@ impl Directory {
     pub(super) fn replaced(&self, name: &str) -> Option<Replaced> {
         let path = self.target.join(name);
         let is_part = name.rsplit('/').next()?.starts_with(PART);
-        Replaced::at(&path).or_else(|| {
+        Replaced::from_path(&path).or_else(|| {
             let folder = path.parent().filter(|_| is_part)?;
             Replaced::among_parts(folder).or_else(|| Replaced::among_parts(&self.target))
         })
@@ -166,12 +194,7 @@ impl Directory {
         };
         // An earlier try may have left a file that others have opened.
         vivat_disk::remove_file(path)?;
-        let mut options = File::options();
-        let file = options
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path)?;
+        let file = create_private(path)?;
 
         // Until the commit, no subfolder of the output keeps anybody away from it.
         let mut mode = replaced.mode();

@@ -14,6 +14,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::is_contained;
 
 use super::probe::probe;
+use super::replaced::Replaced;
 use super::{Directory, at, discard, entries, if_present, rename_no_replace};
 use crate::output::Abilities;
 use crate::output::delta::{Exclusion, PENDING_FOLDER, RECEIPT_FOLDER, TableStore, is_foreign};
@@ -22,12 +23,23 @@ use crate::output::store::{StagedFile, Staging, folders_of};
 /// A commit waits two minutes for another one on the same mount.
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 const LOCK_TRIES_MAX: u32 = 12_000;
+const LOG_FOLDER: &str = "_delta_log/";
+const DATA_ENDING: &str = ".parquet";
 
 /// The directory of a Delta table, as one job sees it.
 #[derive(Debug)]
 pub(in crate::output) struct LocalTable {
     directory: Directory,
     abilities: OnceLock<Abilities>,
+    /// `None` inside for a new table, whose files follow the umask.
+    samples: OnceLock<Option<Samples>>,
+}
+
+/// The files whose rights the new files of a table get.
+#[derive(Debug)]
+struct Samples {
+    log: Replaced,
+    data: Option<Replaced>,
 }
 
 impl LocalTable {
@@ -35,6 +47,7 @@ impl LocalTable {
         Self {
             directory,
             abilities: OnceLock::new(),
+            samples: OnceLock::new(),
         }
     }
 
@@ -49,6 +62,7 @@ impl LocalTable {
         Self {
             directory,
             abilities,
+            samples: OnceLock::new(),
         }
     }
 
@@ -72,13 +86,37 @@ impl LocalTable {
         Ok(self.directory.target.join(name))
     }
 
-    /// Creates a file that does not exist, and the folders above it.
-    fn create_file(&self, name: &str) -> io::Result<File> {
+    /// Returns the file whose rights a new file of this name gets. Ledgers follow the log.
+    fn sample_for(&self, name: &str) -> Option<&Replaced> {
+        let find = || {
+            let log = self.path(LOG_FOLDER.trim_end_matches('/')).ok()?;
+            Some(Samples {
+                log: Replaced::among_table_files(&log, ".json")?,
+                data: Replaced::among_table_files(&self.directory.target, DATA_ENDING),
+            })
+        };
+        let samples = self.samples.get_or_init(find).as_ref()?;
+        let is_data = name.ends_with(DATA_ENDING) && !name.starts_with(LOG_FOLDER);
+        Some(
+            samples
+                .data
+                .as_ref()
+                .filter(|_| is_data)
+                .unwrap_or(&samples.log),
+        )
+    }
+
+    /// Creates a file that does not exist, and the folders above it. It gets `sample`'s rights.
+    fn create_file(&self, name: &str, sample: Option<&Replaced>) -> io::Result<File> {
         let path = self.path(name)?;
         self.directory.require_trace()?;
         let create = || {
             self.create_folder_of(&path)?;
-            File::create_new(&path).map_err(at(&path))
+            let created = match sample {
+                Some(sample) => sample.create_alike(&path),
+                None => File::create_new(&path),
+            };
+            created.map_err(at(&path))
         };
         match create() {
             // A vacuum has just removed the empty folder.
@@ -112,7 +150,7 @@ impl LocalTable {
         let new = format!("{PENDING_FOLDER}{tag}.{random:016x}.new");
         let (new_path, path) = (self.path(&new)?, self.path(name)?);
         let write = || {
-            let mut file = self.create_file(&new)?;
+            let mut file = self.create_file(&new, self.sample_for(name))?;
             file.write_all(bytes)?;
             self.directory.durability.sync_file(&file)?;
             self.create_folder_of(&path)?;
@@ -194,7 +232,7 @@ impl Staging for LocalTable {
     }
 
     fn create(&self, key: &str, _: &str) -> io::Result<Box<dyn StagedFile>> {
-        Ok(Box::new(self.create_file(key)?))
+        Ok(Box::new(self.create_file(key, self.sample_for(key))?))
     }
 
     fn write_journal(&self, key: &str, json: &[u8], files: &[String]) -> io::Result<()> {
@@ -298,7 +336,7 @@ impl TableStore for LocalTable {
     }
 
     fn sync_log(&self) -> io::Result<()> {
-        self.sync_folders(["_delta_log/"].into_iter())
+        self.sync_folders([LOG_FOLDER].into_iter())
     }
 
     fn remove_all(&self, names: Vec<String>) -> io::Result<()> {
