@@ -21,7 +21,7 @@ const FIELDS: [(&str, &str); 9] = [
 ];
 
 /// Returns the stand-in for a number, a date or a time.
-pub(super) fn of_value(text: &str) -> String {
+pub(super) fn for_value(text: &str) -> String {
     let [point, comma, day_first, month_first] = Notation::ALL.map(|notation| notation.plain(text));
     if let Some(pattern) = date_pattern(text) {
         let has_two_readings = day_first
@@ -44,7 +44,7 @@ pub(super) fn of_value(text: &str) -> String {
 }
 
 /// Returns the stand-in for a text among numbers or dates.
-pub(super) fn of_stray(text: &str) -> String {
+pub(super) fn for_stray(text: &str) -> String {
     let stand_in = if is_like_number(text) {
         "0999"
     } else {
@@ -54,8 +54,8 @@ pub(super) fn of_stray(text: &str) -> String {
 }
 
 /// Returns the stand-in for a value with blanks around it.
-pub(super) fn of_padded(text: &str) -> String {
-    format!(" {}", of_stray(text))
+pub(super) fn for_padded(text: &str) -> String {
+    format!(" {}", for_stray(text))
 }
 
 #[cfg(test)]

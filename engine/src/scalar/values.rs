@@ -170,7 +170,7 @@ impl Values {
         keep_example(
             &mut self.padded,
             later.padded.as_deref(),
-            stand_ins::of_padded,
+            stand_ins::for_padded,
         );
         if let Some(field) = &later.padded {
             self.add_padded(field);
@@ -183,9 +183,9 @@ impl Values {
     /// Replaces each example with a made-up value in the same notation, which may be stored.
     /// Returns true if there was a real one.
     pub fn forget_examples(&mut self) -> bool {
-        let mut had_any = forget(&mut self.padded, stand_ins::of_padded);
+        let mut had_any = forget(&mut self.padded, stand_ins::for_padded);
         if let Some(others) = &mut self.others {
-            had_any |= forget(&mut others.stray, stand_ins::of_stray);
+            had_any |= forget(&mut others.stray, stand_ins::for_stray);
             let misfits = others
                 .readings
                 .iter_mut()
@@ -196,7 +196,7 @@ impl Values {
                 &mut others.unclear_date,
             ];
             for example in misfits.chain(examples) {
-                had_any |= forget(example, stand_ins::of_value);
+                had_any |= forget(example, stand_ins::for_value);
             }
         }
         had_any
@@ -349,7 +349,7 @@ impl OtherValues {
             keep_example(
                 &mut reading.misfit,
                 later.misfit.as_deref(),
-                stand_ins::of_value,
+                stand_ins::for_value,
             );
         }
         for (first, later) in [
@@ -357,9 +357,13 @@ impl OtherValues {
             (&mut self.unclear_date, &later.unclear_date),
             (&mut self.ambiguous, &later.ambiguous),
         ] {
-            keep_example(first, later.as_deref(), stand_ins::of_value);
+            keep_example(first, later.as_deref(), stand_ins::for_value);
         }
-        keep_example(&mut self.stray, later.stray.as_deref(), stand_ins::of_stray);
+        keep_example(
+            &mut self.stray,
+            later.stray.as_deref(),
+            stand_ins::for_stray,
+        );
         later
             .ambiguous
             .iter()
