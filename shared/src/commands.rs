@@ -191,7 +191,7 @@ pub struct CommandRules {
     /// files.
     pub reads: Vec<PathBuf>,
     /// If set, a job may not have the worker's other files. Naming a program outside these paths
-    /// then opens only what every user of the machine can read.
+    /// then opens only what the worker offers, or what is public.
     pub open_files: Option<OpenFiles>,
     /// The worker's own directory. Commands can't access it, except for the files they are given.
     pub closed: Option<PathBuf>,

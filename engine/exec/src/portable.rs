@@ -68,6 +68,11 @@ pub(super) fn confines_files() -> bool {
     false
 }
 
+/// Returns true: commands can open every file of their user.
+pub(super) fn is_system_path(_: &Path) -> bool {
+    true
+}
+
 /// Returns nothing: commands share the machine's folders.
 pub(super) fn private_folders() -> &'static [&'static Path] {
     &[]

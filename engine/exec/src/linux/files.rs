@@ -152,6 +152,11 @@ pub(super) fn knows_sockets() -> bool {
     is_known(AccessFs::ResolveUnix)
 }
 
+/// Returns true if every command may read this path.
+pub(crate) fn is_system_path(path: &Path) -> bool {
+    SYSTEM.iter().any(|system| path.starts_with(system))
+}
+
 /// Returns true if the kernel has Landlock.
 pub(crate) fn is_supported() -> bool {
     is_known(AccessFs::WriteFile)

@@ -25,7 +25,7 @@ use rustix::thread::{
 };
 use vivat_shared::commands::{MissingPart, SandboxPart};
 
-pub(super) use files::is_supported as confines_files;
+pub(super) use files::{is_supported as confines_files, is_system_path};
 pub(super) use group::Group;
 pub use group::delegated;
 pub use hierarchy::{group_memory_bytes, group_memory_high_bytes};

@@ -11,6 +11,7 @@ use vivat_mapreduce::ProgramError;
 use vivat_shared::commands::{CommandRules, SandboxMode};
 
 use super::probe::can_protect_attributes;
+use super::programs::Readable;
 use super::runtime::{self, is_open, is_reachable};
 use crate::confinement::Confinement;
 use crate::settings::{PATH_DEFAULT, Role, Settings};
@@ -51,8 +52,10 @@ impl Sandbox {
             true => Vec::new(),
             false => programs(settings, directory),
         };
+        let of_programs = reads_of_programs(&programs, rules, given)?;
         let mut around = Self::around(rules, directory, programs, given, settings.network);
         let confinement = &mut around.confinement;
+        confinement.reads.extend(of_programs.into_iter().map(bytes));
         if is_module {
             confinement.required.clear();
         }
@@ -70,21 +73,12 @@ impl Sandbox {
     ) -> Self {
         let mut reads = rules.reads.clone();
         reads.extend(runtime::search_path().reads.iter().cloned());
-        let of_programs: Vec<PathBuf> = programs
-            .iter()
-            .flat_map(|program| permitted_for_program(program, rules))
-            .collect();
-        // A program that stays closed is no reason to run as root.
-        let needed = programs
-            .iter()
-            .filter(|program| rules.open_files.is_none() || of_programs.contains(program))
-            .map(PathBuf::as_path);
+        let needed = programs.iter().map(PathBuf::as_path);
         let needed = needed.chain(given.iter().map(PathBuf::as_path));
         let (lease, no_user) = match user(directory, needed) {
             Ok(lease) => (lease, None),
             Err(why) => (None, Some(why)),
         };
-        reads.extend(of_programs);
         let closed = rules.closed.as_ref();
         let closed = closed.map(|path| fs::canonicalize(path).unwrap_or_else(|_| path.clone()));
         Self {
@@ -131,26 +125,30 @@ impl Sandbox {
     }
 }
 
-/// Returns what commands may read because they name a program.
-///
-/// A program opens its whole directory. So with `~/deploy.sh` among its arguments, a command could
-/// read the home directory of the worker's user. A job that may not have all files therefore gets
-/// that only for the programs which the worker's owner has offered.
-fn permitted_for_program(program: &Path, rules: &CommandRules) -> Vec<PathBuf> {
-    let mut needed = runtime::of_program(program);
-    if let Some(open_files) = &rules.open_files
-        && !runtime::is_offered(program, &rules.reads)
-    {
-        needed.retain(|path| {
-            runtime::is_public_part(path)
-                || fs::canonicalize(path).is_ok_and(|real| open_files.have(&real))
-        });
-        if let Some(offered) = runtime::same_in_path(program) {
-            needed.push(program.to_owned());
-            needed.extend(runtime::of_program(&offered));
-        }
+/// Returns what commands may read because they name these programs.
+fn reads_of_programs(
+    programs: &[PathBuf],
+    rules: &CommandRules,
+    given: &[PathBuf],
+) -> Result<Vec<PathBuf>, ProgramError> {
+    let Some(open_files) = &rules.open_files else {
+        return Ok(programs
+            .iter()
+            .flat_map(|program| runtime::of_program(program))
+            .collect());
+    };
+    let readable = Readable::new(rules, open_files, given);
+    let mut reads = Vec::new();
+    for program in programs {
+        reads.extend(readable.for_program(program).ok_or_else(|| {
+            ProgramError::refused(format!(
+                "only the jobs of admins may run {}, which is private. Name another program, or \
+                 start the worker with its installation in --command-reads",
+                program.display()
+            ))
+        })?);
     }
-    needed
+    Ok(reads)
 }
 
 fn bytes(path: PathBuf) -> Vec<u8> {

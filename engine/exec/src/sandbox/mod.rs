@@ -10,6 +10,7 @@
 
 mod decision;
 mod probe;
+mod programs;
 mod runtime;
 
 pub(super) use decision::Sandbox;

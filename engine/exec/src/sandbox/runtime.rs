@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 use crate::system::commands_group;
 
 /// What may be read next to a directory `bin`.
-const BESIDE_BIN: [&str; 5] = ["lib", "lib64", "libexec", "include", "pyvenv.cfg"];
+pub(super) const BESIDE_BIN: [&str; 5] = ["lib", "lib64", "libexec", "include", "pyvenv.cfg"];
 /// A version manager's directory of shims. Each shim starts a version installed next to it.
 const SHIMS: &str = "shims";
 /// How much of a script is read to find its first line.
@@ -83,39 +83,6 @@ fn of_file(program: &Path) -> Vec<PathBuf> {
         needed.extend(place.parent().into_iter().flat_map(around));
     }
     needed
-}
-
-/// Returns true if the program is in the worker's `PATH`, or below one of `reads`.
-pub(super) fn is_offered(program: &Path, reads: &[PathBuf]) -> bool {
-    let (Some(name), Some(Ok(directory))) =
-        (program.file_name(), program.parent().map(fs::canonicalize))
-    else {
-        return false;
-    };
-    let place = directory.join(name);
-    reads
-        .iter()
-        .chain(&search_path().reads)
-        .flat_map(fs::canonicalize)
-        .any(|offered| place.starts_with(offered))
-}
-
-/// Returns the program of this name in the worker's `PATH`, if both lead to the same file. So does
-/// the Python of a virtual environment.
-pub(super) fn same_in_path(program: &Path) -> Option<PathBuf> {
-    let (name, real) = (program.file_name()?, fs::canonicalize(program).ok()?);
-    search_path()
-        .reads
-        .iter()
-        .map(|directory| directory.join(name))
-        .find(|other| fs::canonicalize(other).is_ok_and(|other| other == real))
-}
-
-/// Returns true for a program or a directory of libraries that every user can read. Other
-/// directories do not count, because an open one may hold private files.
-pub(super) fn is_public_part(path: &Path) -> bool {
-    let is_library = |real: PathBuf| BESIDE_BIN.iter().any(|name| real.ends_with(name));
-    is_open(path) && (path.is_file() || fs::canonicalize(path).is_ok_and(is_library))
 }
 
 /// Returns the interpreter after the `#!` of a script.
