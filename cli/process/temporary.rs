@@ -121,7 +121,7 @@ fn create_private(parent: &Path, prefix: &str, suffix: &str) -> Result<TempDir, 
         .tempdir_in(parent)
         .map_err(|error| not_made(&error))?;
     // It may hold the working directories of commands, or their side files.
-    vivat_disk::ensure_private_dir(directory.path(), vivat_exec::commands_group())
+    vivat_disk::ensure_private_root(directory.path(), vivat_exec::commands_group())
         .map_err(|error| not_made(&error))?;
     Ok(directory)
 }

@@ -320,18 +320,33 @@ fn worker_keeps_its_data_private_on_a_volume_that_it_cannot_close() {
     chown(&volume, Some(0), Some(user)).expect("root may");
     set_mode(&volume, 0o2775);
 
-    let mut worker = command_of(binary(), cluster.dir());
-    worker
-        .args([
-            "worker",
-            "--dir",
-            "volume",
-            "--cluster",
-            &cluster.addresses(),
-        ])
-        .uid(user)
-        .gid(user);
-    let _worker = Process::spawn("pod", worker, &cluster.path("pod.log"));
+    let start = || {
+        let mut worker = command_of(binary(), cluster.dir());
+        worker
+            .args([
+                "worker",
+                "--dir",
+                "volume",
+                "--cluster",
+                &cluster.addresses(),
+            ])
+            .uid(user)
+            .gid(user);
+        Process::spawn("pod", worker, &cluster.path("pod.log"))
+    };
+    // Whoever has made this directory could read the blocks.
+    fs::create_dir(volume.join("store")).expect("root may");
+    set_mode(&volume.join("store"), 0o777);
+    let mut refusing = start();
+    assert!(!refusing.await_end(DEADLINE).success());
+    assert!(
+        refusing.log().contains("all users may enter it"),
+        "{}",
+        refusing.log()
+    );
+
+    fs::remove_dir(volume.join("store")).expect("it is empty");
+    let _worker = start();
     cluster.await_status("the worker", |status| status.workers_live() == 1);
     write(cluster.dir(), "pay.csv", INPUT);
     run(&cluster, "data put pay pay.csv", 0);

@@ -71,7 +71,7 @@ impl Layout {
     pub fn open(directory: &Path, args: &DevArgs) -> Result<Self, Failure> {
         // An existing directory may hold other things, so only what is made in it is private.
         if !directory.exists() {
-            vivat_disk::ensure_private_dir(directory, vivat_exec::commands_group())
+            vivat_disk::ensure_private_root(directory, vivat_exec::commands_group())
                 .map_err(|error| Failure::file("make", directory, &error))?;
         }
         let directory = fs::canonicalize(directory)

@@ -68,8 +68,17 @@ pub(super) fn sync_file(path: &Path) -> Result<(), StorageError> {
     file.sync_all().map_err(io("sync", path))
 }
 
-/// Creates a private directory and its missing parents, durably. Closes it to other users if it
-/// exists.
+/// Like [`create_directory`], and closes an existing directory to other users.
+///
+/// # Errors
+///
+/// Also returns an error if the directory stays open to all users.
+pub fn create_data_directory(path: &Path) -> Result<(), StorageError> {
+    create_directory(path)?;
+    vivat_disk::ensure_private_dir(path, None).map_err(io("use", path))
+}
+
+/// Creates a private directory and its missing parents, durably.
 ///
 /// Each level is synced before the next one is created. So after a crash only the lowest existing
 /// level may not be durable, and the next call syncs that one again.
@@ -98,7 +107,7 @@ pub fn create_directory(path: &Path) -> Result<(), StorageError> {
             None => {}
         }
     }
-    vivat_disk::ensure_private_dir(path, None).map_err(io("close to other users", path))
+    Ok(())
 }
 
 /// Passes a failpoint between two steps of the storage code.

@@ -13,13 +13,14 @@ use super::durable_file::{create_directory, io};
 
 const FILE: &str = "lock";
 
-/// Creates the directory if it does not exist, and locks it.
+/// Creates the directory if it does not exist, closes it to other users, and locks it.
 ///
 /// # Errors
 ///
 /// Returns [`StorageError::DirInUse`] if it is locked already.
 pub fn lock_directory(directory: &Path) -> Result<FileLock, StorageError> {
     create_directory(directory)?;
+    vivat_disk::ensure_private_root(directory, None).map_err(io("use", directory))?;
     let path = directory.join(FILE);
     let lock = FileLock::take(&path).map_err(io("lock", &path))?;
     lock.ok_or_else(|| StorageError::DirInUse {

@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::durable_file::{self, TEMPORARY_ENDING, create_directory, io, point, sync_directory};
+use super::durable_file::{
+    self, TEMPORARY_ENDING, create_data_directory, io, point, sync_directory,
+};
 use super::{SnapshotStore, StorageError};
 
 const MAGIC: &[u8; 8] = b"VIVATSNP";
@@ -43,7 +45,7 @@ impl SnapshotFiles {
     ///
     /// Returns an error if the directory cannot be read or changed.
     pub fn open(directory: &Path) -> Result<Self, StorageError> {
-        create_directory(directory)?;
+        create_data_directory(directory)?;
         let files = Self {
             directory: directory.to_owned(),
         };

@@ -7,7 +7,7 @@ mod private_dir;
 
 pub use lock::FileLock;
 pub use private::PrivateFile;
-pub use private_dir::{create_private_dir, ensure_private_dir};
+pub use private_dir::{create_private_dir, ensure_private_dir, ensure_private_root};
 
 use std::path::Path;
 use std::{fs, io};

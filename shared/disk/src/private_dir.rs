@@ -13,56 +13,56 @@ const PRIVATE: u32 = 0o700;
 const GROUP_MAY_ENTER: u32 = 0o710;
 /// Nobody else may write in a parent, or they could swap the directory for their own.
 const PARENT: u32 = 0o755;
+const OTHERS: u32 = 0o007;
 /// Marks a directory that all users share, like `/tmp`.
 const STICKY: u32 = 0o1000;
 
-/// Creates a private directory and its missing parents. Returns false if the directory exists
-/// already, and then leaves it as it is.
-pub fn create_private_dir(path: &Path) -> io::Result<bool> {
+/// Creates a private directory and its missing parents. An existing directory stays as it is.
+pub fn create_private_dir(path: &Path) -> io::Result<()> {
+    let mut builder = DirBuilder::new();
+    builder.recursive(true);
     if let Some(parent) = path.parent() {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(PARENT)
-            .create(parent)?;
+        builder.mode(PARENT).create(parent)?;
     }
-    match DirBuilder::new().mode(PRIVATE).create(path) {
-        Ok(()) => Ok(true),
-        // The empty path is the parent of a bare file name.
-        Err(_) if path.is_dir() || path.as_os_str().is_empty() => Ok(false),
-        Err(error) => Err(error),
-    }
+    builder.mode(PRIVATE).create(path)
 }
 
 /// Creates a private directory, or closes an existing one to other users. The members of
 /// `entering_group` may still pass through it.
 ///
-/// A directory that is not this user's to change stays as it is: `/tmp`, or the root of a volume
-/// that Kubernetes has given to an `fsGroup`. So callers also pass the subdirectories with data.
+/// # Errors
+///
+/// Also returns an error if the directory stays open to all users, because it has another owner.
 pub fn ensure_private_dir(path: &Path, entering_group: Option<u32>) -> io::Result<()> {
     create_private_dir(path)?;
-    let found = fs::metadata(path)?;
-    if found.mode() & STICKY != 0 {
-        return Ok(());
-    }
+    let old_mode = fs::metadata(path)?.mode() & 0o777;
 
     // A file system may refuse the group, as NFS does for root.
     let has_group = entering_group.is_some() && chown(path, None, entering_group).is_ok();
     let mode = if has_group { GROUP_MAY_ENTER } else { PRIVATE };
-    if found.mode() & 0o777 == mode {
+    if old_mode == mode {
         return Ok(());
     }
     match fs::set_permissions(path, Permissions::from_mode(mode)) {
-        Err(error) if is_refusal(&error) => Ok(()),
-        changed => changed,
+        // A pod may get another user at each start, and reach its files through its `fsGroup`.
+        Err(_) if old_mode & OTHERS == 0 => Ok(()),
+        Err(error) => Err(io::Error::new(
+            error.kind(),
+            format!("all users may enter it, and this one cannot change its mode: {error}"),
+        )),
+        Ok(()) => Ok(()),
     }
 }
 
-/// Returns true if the directory has another owner, or its file system has no modes.
-fn is_refusal(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported
-    )
+/// Like [`ensure_private_dir`], for a directory that the user has named and whose data is in
+/// subdirectories. It stays as it is if it is not this user's to change: `/tmp`, or the root of a
+/// volume that Kubernetes has given to an `fsGroup`.
+pub fn ensure_private_root(path: &Path, entering_group: Option<u32>) -> io::Result<()> {
+    create_private_dir(path)?;
+    if fs::metadata(path)?.mode() & STICKY == 0 {
+        let _not_the_owner = ensure_private_dir(path, entering_group);
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -83,21 +83,23 @@ mod tests {
     fn new_directory_is_private_and_an_existing_one_is_closed_only_on_request() {
         let open = dir_with_mode(0o2775);
         let new = open.path().join("parent/new");
-        assert!(create_private_dir(&new).unwrap());
+        create_private_dir(&new).unwrap();
         assert_eq!(mode(&new) & 0o777, 0o700);
 
-        assert!(!create_private_dir(Path::new("")).unwrap());
-        assert!(!create_private_dir(open.path()).unwrap());
+        create_private_dir(Path::new("")).unwrap();
+        create_private_dir(open.path()).unwrap();
         assert_eq!(mode(open.path()), 0o2775);
         ensure_private_dir(open.path(), None).unwrap();
         assert_eq!(mode(open.path()), 0o700);
     }
 
     #[test]
-    fn directory_of_all_users_stays_open() {
+    fn directory_of_all_users_stays_open_unless_it_holds_the_data_itself() {
         let shared = dir_with_mode(0o1777);
-        ensure_private_dir(shared.path(), None).unwrap();
+        ensure_private_root(shared.path(), None).unwrap();
         assert_eq!(mode(shared.path()), 0o1777);
+        ensure_private_dir(shared.path(), None).unwrap();
+        assert_eq!(mode(shared.path()), 0o700);
     }
 
     #[test]

@@ -37,7 +37,9 @@ use std::time::Instant;
 use std::{fs, io};
 
 use parking_lot::{Mutex, MutexGuard};
-use vivat_disk::{FileLock, ensure_private_dir, is_full, remove_file, remove_tree};
+use vivat_disk::{
+    FileLock, ensure_private_dir, ensure_private_root, is_full, remove_file, remove_tree,
+};
 use vivat_engine::disk::{self, describe};
 use vivat_exec::commands_group;
 use vivat_failpoint::point;
@@ -157,11 +159,11 @@ impl WorkerDir {
     /// Locks the directory and creates what is missing. Changes nothing if a newer program wrote
     /// one of its files. `temporary` is an optional directory that is deleted on exit.
     pub(crate) fn open(root: &Path, temporary: Option<&Path>) -> Result<Self, DirError> {
-        ensure_private_dir(root, commands_group()).map_err(DirError::io("create", root))?;
+        ensure_private_root(root, commands_group()).map_err(DirError::io("create", root))?;
         let lock = lock(root)?;
         versions::check(root)?;
         for path in ["segments", "staging", "store"].map(|name| root.join(name)) {
-            ensure_private_dir(&path, None).map_err(DirError::io("create", &path))?;
+            ensure_private_dir(&path, None).map_err(DirError::io("use", &path))?;
         }
         let write = writer_of_notes(is_below(temporary, root));
         let dir = Self {

@@ -211,6 +211,6 @@ fn history_path() -> Option<PathBuf> {
     let named = |name| std::env::var_os(name).map(PathBuf::from);
     let state = named("XDG_STATE_HOME").filter(|path| path.is_absolute());
     let folder = state.or_else(|| Some(named("HOME")?.join(".local/state")))?;
-    vivat_disk::ensure_private_dir(&folder.join("vivat"), None).ok()?;
+    vivat_disk::ensure_private_root(&folder.join("vivat"), None).ok()?;
     Some(folder.join("vivat/sql-history"))
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use sled::{Db, Tree};
 
-use super::super::durable_file::{create_directory, io, point, sync_directory, sync_file};
+use super::super::durable_file::{create_data_directory, io, point, sync_directory, sync_file};
 use super::super::{MetaKey, StorageError};
 use super::chunks::Assembler;
 use super::index::Index;
@@ -50,7 +50,7 @@ pub fn recover(
     directory: &Path,
 ) -> Result<(Recovered, Index, BTreeMap<MetaKey, Bytes>), StorageError> {
     point("open-begin")?;
-    create_directory(directory)?;
+    create_data_directory(directory)?;
     wait_until_closed(directory)?;
     let guarded = Guard::load(directory)?;
     rollback::prepare(directory)?;
