@@ -60,7 +60,9 @@ pub fn client_options(identity: Option<&Path>) -> Result<ClientOptions, Failure>
             ),
             _ => failure,
         })?,
-        None => Transport::default(),
+        // Root may call anybody's cluster.
+        None if rustix::process::geteuid().is_root() => Transport::default(),
+        None => Transport::default().among_own_user(),
     };
     Ok(ClientOptions {
         transport,

@@ -133,7 +133,7 @@ fn cluster_without_identities_refuses_other_users_on_every_port() {
 
 /// Whoever runs the master decides what the worker reads and runs.
 #[test]
-fn worker_without_an_identity_takes_no_master_of_another_user() {
+fn worker_and_client_without_an_identity_take_no_master_of_another_user() {
     let Some(mut cluster) = plain_cluster(ONE_WORKER) else {
         return;
     };
@@ -156,6 +156,14 @@ fn worker_without_an_identity_takes_no_master_of_another_user() {
             .log()
             .contains("another user listens there")
     });
+    let line = format!("--cluster {} value put mine 1", cluster.address_of(0));
+    let refused = output_of(&mut as_user(&cluster, NOBODY - 1, &line));
+    assert_eq!(refused.status.code(), Some(6), "{}", describe(&refused));
+    assert!(
+        describe(&refused).contains("another user listens there"),
+        "{}",
+        describe(&refused)
+    );
     // Root may call anybody's cluster.
     let status = cluster.await_status("the other master", |status| status.is_serving());
     assert_eq!(status.workers_live(), 0);
@@ -220,7 +228,8 @@ fn naming_a_program_opens_its_folder_only_to_admins() {
     fs::set_permissions(Path::new(&program), Permissions::from_mode(0o700))
         .expect("the test owns it");
     assert_eq!(printed(&each), "ran\nIngrid\n");
-    assert_eq!(printed(&format!("{GUEST} {each}")), "");
+    let refused = describe(&run(&cluster, &format!("{GUEST} {each}"), 6));
+    assert!(refused.contains("--command-reads"), "{refused}");
 }
 
 #[test]

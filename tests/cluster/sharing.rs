@@ -17,7 +17,7 @@ const HOLDS_ITS_SLOT: [&str; 7] = [
     "-p",
     "mapper=sleep 600",
     "--output",
-    "vivat://never",
+    "never",
 ];
 
 /// A job with many tasks, each of which takes a while. It does not end during a test.
@@ -49,7 +49,7 @@ impl Owners {
         };
         // A test keeps a small job waiting behind another.
         let extras = Extras {
-            worker_args: vec!["--spare-slot=off".to_owned()],
+            worker_args: ["--spare-slot=off", "--files=/"].map(str::to_owned).to_vec(),
             ..Extras::default()
         };
         let cluster = Cluster::start_with(shape, &extras);

@@ -178,7 +178,7 @@ fn ask_as_a_guest(reader: &mut Reader) {
     write(&reader.cluster, "guest.toml", "");
     let guest = ["--config=guest.toml", "--id=guest", "--as=here", &secret];
     let identity = text(&reader.ask("cluster join", &guest), "identity");
-    let submit = ["submit", "word-count", "a.txt", "--output=no", "-o=json"];
+    let submit = ["submit", "word-count", "a.txt", "-o=json"];
     let refused = reader
         .cluster
         .vivat(&[&submit[..], &["--identity", &identity]].concat());

@@ -75,8 +75,8 @@ impl Transport {
 
     /// Connects only to listeners of this process's user and of root, unless it has TLS.
     ///
-    /// Masters and workers need this: while a master is down, another user could take its port, and
-    /// then get the log or give out tasks. Clients do not, so that root can call anybody's cluster.
+    /// While a master is down, another user could take its port, and then get the log, give out
+    /// tasks, or receive a client's data.
     #[must_use]
     pub fn among_own_user(self) -> Self {
         let security = match self.security {

@@ -1,10 +1,11 @@
 //! Asks the kernel for the owner of one TCP socket, as `sock_diag(7)` describes.
 //!
 //! That takes microseconds. `/proc/net/tcp` has the same facts, but lists every socket of the
-//! machine, which takes milliseconds.
+//! machine, which takes milliseconds. It serves where a kernel or a sandbox lacks `sock_diag`.
 
-use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::sync::LazyLock;
+use std::{fs, io};
 
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
@@ -21,16 +22,61 @@ const USER_AT: usize = 80;
 const INODE_AT: usize = 84;
 const ROOT: u32 = 0;
 
-/// Returns true if the socket at `local` belongs to this process's user or to root. That is the
+/// Returns whether the socket at `local` belongs to this process's user or to root. That is the
 /// socket which is connected to `remote`, or without it the one which listens.
-pub(super) fn is_own_socket(local: SocketAddr, remote: Option<SocketAddr>) -> bool {
-    match owner(local, remote) {
-        Ok(owner) => [Some(ROOT), Some(rustix::process::geteuid().as_raw())].contains(&owner),
-        Err(error) => {
-            tracing::error!(%error, "cannot ask the kernel who owns a socket");
-            false
-        }
-    }
+pub(super) fn is_own_socket(local: SocketAddr, remote: Option<SocketAddr>) -> Option<bool> {
+    // A kernel without the module for TCP answers as it does for a missing socket.
+    static HAS_SOCK_DIAG: LazyLock<bool> = LazyLock::new(|| {
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .and_then(|listener| owner(listener.local_addr()?, None))
+            .is_ok_and(|owner| owner.is_some())
+    });
+    let owner = if *HAS_SOCK_DIAG {
+        owner(local, remote).ok()?
+    } else {
+        listed_owner(local, remote)
+    };
+    Some([ROOT, rustix::process::geteuid().as_raw()].contains(&owner?))
+}
+
+/// Does what [`owner`] does, with the lists in `/proc`.
+fn listed_owner(local: SocketAddr, remote: Option<SocketAddr>) -> Option<u32> {
+    let lists = ["/proc/net/tcp", "/proc/net/tcp6"].map(fs::read_to_string);
+    lists
+        .iter()
+        .flatten()
+        .flat_map(|list| list.lines())
+        .find_map(|line| {
+            let columns: Vec<&str> = line.split_whitespace().collect();
+            let [_, from, to, _, _, _, _, user, _, inode, ..] = columns[..] else {
+                return None;
+            };
+            let is_wanted = match remote {
+                // An IPv4-mapped address in the IPv6 list ends with the same digits.
+                Some(remote) => from.ends_with(&listed(local)) && to.ends_with(&listed(remote)),
+                None => from.ends_with(&listed(local)) && to.ends_with(":0000"),
+            };
+            if is_wanted && inode != "0" {
+                user.parse().ok()
+            } else {
+                None
+            }
+        })
+}
+
+/// Formats an address as those lists do: 32-bit words in native byte order.
+fn listed(address: SocketAddr) -> String {
+    let field = address_field(address);
+    let count = if address.ip().to_canonical().is_ipv4() {
+        1
+    } else {
+        4
+    };
+    let words: String = field.as_chunks().0[..count]
+        .iter()
+        .map(|word| format!("{:08X}", u32::from_ne_bytes(*word)))
+        .collect();
+    format!("{words}:{:04X}", address.port())
 }
 
 /// Returns `None` if no process has such a socket.
@@ -89,12 +135,17 @@ fn address_field(address: SocketAddr) -> [u8; 16] {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{TcpListener, TcpStream};
+    use std::net::TcpStream;
 
     use super::*;
 
     #[test]
     fn owner_is_known_only_while_a_process_has_the_socket() {
+        check(listed_owner);
+        check(|local, remote| owner(local, remote).unwrap());
+    }
+
+    fn check(owner: fn(SocketAddr, Option<SocketAddr>) -> Option<u32>) {
         let own = Some(rustix::process::geteuid().as_raw());
         // Not every machine has IPv6.
         let listeners = ["127.0.0.1:0", "[::1]:0"].map(TcpListener::bind);
@@ -103,15 +154,15 @@ mod tests {
             let here = listener.local_addr().unwrap();
             let client = TcpStream::connect(here).unwrap();
             let peer = client.local_addr().unwrap();
-            assert_eq!(owner(peer, Some(here)).unwrap(), own);
-            assert_eq!(owner(here, None).unwrap(), own);
+            assert_eq!(owner(peer, Some(here)), own);
+            assert_eq!(owner(here, None), own);
 
             // A caller that has sent its request and gone must not pass for root.
             drop(client);
-            assert_eq!(owner(peer, Some(here)).unwrap(), None);
+            assert_eq!(owner(peer, Some(here)), None);
             // Nor may a caller pass for whoever listens on its port.
             let unconnected = SocketAddr::new(here.ip(), 1);
-            assert_eq!(owner(here, Some(unconnected)).unwrap(), None);
+            assert_eq!(owner(here, Some(unconnected)), None);
         }
     }
 }

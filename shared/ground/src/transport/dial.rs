@@ -4,7 +4,7 @@
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
@@ -16,9 +16,10 @@ use tokio::io::AsyncBufReadExt;
 use tokio_rustls::TlsConnector;
 use tonic::codegen::{Service, http::Uri};
 use tonic::transport::Endpoint;
+use vivat_identity::Refusal;
 
 use super::{Network, Security, Stream, Transport};
-use crate::local_user::{NEEDS_IDENTITIES, is_own_listener};
+use crate::local_user::is_own_listener;
 use crate::throttle::{Throttle, Throttled};
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -144,16 +145,13 @@ impl Service<Uri> for Dialer {
 
 /// Refuses a listener of another user. One on another machine needs an identity, and says so.
 fn check_listener(address: SocketAddr) -> io::Result<()> {
-    // Callers take the refusal for an address without a listener, and try again and again.
-    static LOGGED: Once = Once::new();
-    if !address.ip().is_loopback() || is_own_listener(address) {
+    if !address.ip().is_loopback() {
         return Ok(());
     }
-    LOGGED.call_once(|| {
-        tracing::error!(%address, problem = NEEDS_IDENTITIES, "another user listens there");
-    });
-    Err(io::Error::new(
-        io::ErrorKind::ConnectionRefused,
-        NEEDS_IDENTITIES,
-    ))
+    match is_own_listener(address) {
+        Some(true) => Ok(()),
+        Some(false) => Err(io::Error::other(Refusal::OtherUser)),
+        // It has ended since it took the connection.
+        None => Err(io::ErrorKind::ConnectionRefused.into()),
+    }
 }
