@@ -274,11 +274,20 @@ fn what_was_revoked_after_a_backup_stays_revoked_until_an_admin_allows_it() {
         "--identity ann/ann.pem job list".to_owned(),
         format!("--config thief/config.toml cluster join {token}"),
     ];
-    // The second restore of the same backup must learn what the first has learned.
-    for restores in 1..=2 {
-        cluster.kill_worker(0);
+    for restores in 1..=3 {
+        // First the worker is away, and a prune forgets the restore before it returns. Each later
+        // restore of the same backup must learn what the one before it has learned.
+        let is_away = restores < 3;
+        if is_away {
+            cluster.kill_worker(0);
+        }
         restore(&mut cluster);
-        cluster.restart_worker(0);
+        if restores == 1 {
+            run(&cluster, "data prune --yes", 0);
+        }
+        if is_away {
+            cluster.restart_worker(0);
+        }
         cluster.await_status("the worker", |status| status.workers_live() == 1);
         for call in &calls {
             let refused = describe(&run(&cluster, call, 6));

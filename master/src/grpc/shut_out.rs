@@ -13,6 +13,7 @@ use vivat_shared::joining::Digest;
 use super::Services;
 use super::recent::Recent;
 use crate::leader::{Leader, LeaderError};
+use crate::raft::backup::TERMS_SKIPPED;
 
 /// Keeps the signature from serving any other message.
 const PURPOSE: &str = "revocations";
@@ -82,6 +83,7 @@ impl Services {
     fn hash_of(&self, list: &v1::ShutOut) -> Digest {
         let fields = (
             self.cluster.to_string(),
+            list.restores,
             list.restore_mark,
             &list.members,
             &list.key_members,
@@ -95,6 +97,7 @@ impl Services {
 /// Builds the list. It fits into a message, because the state limits the number of revocations.
 fn list(state: &State) -> v1::ShutOut {
     let mut list = v1::ShutOut {
+        restores: restores(state),
         restore_mark: restore_mark(state),
         ..v1::ShutOut::default()
     };
@@ -117,8 +120,13 @@ fn list(state: &State) -> v1::ShutOut {
     list
 }
 
+/// Each restore skips more terms than all elections use.
+fn restores(state: &State) -> u64 {
+    state.term() / TERMS_SKIPPED
+}
+
 /// A restore skips the ids of datasets up to its time. So even two restores of one backup differ in
-/// the last id that they have skipped.
+/// the last id that they have skipped, until `vivat data prune` forgets it.
 fn restore_mark(state: &State) -> u64 {
     let skipped = state.directory().forgotten().last();
     skipped.map_or(0, |ids| ids.end().0)
@@ -127,7 +135,8 @@ fn restore_mark(state: &State) -> u64 {
 /// Returns the revocations of a list that the state lacks. There are none if the list is from after
 /// the last restore: an admin has then taken them back.
 fn lost_revocations(state: &State, list: &v1::ShutOut) -> Vec<Command> {
-    if list.restore_mark == restore_mark(state) {
+    let mark = restore_mark(state);
+    if list.restores == restores(state) && (mark == 0 || mark == list.restore_mark) {
         return Vec::new();
     }
     let admission = state.admission();

@@ -35,7 +35,7 @@ use crate::storage::{LogStore, MetaKey, StorageError, StoredSnapshot, snapshot_f
 
 /// How many terms a restored cluster skips: far more than the number of elections possible since
 /// the backup.
-const TERMS_SKIPPED: u64 = 1_000_000;
+pub(crate) const TERMS_SKIPPED: u64 = 1_000_000;
 /// Maximum number of entries that are read from a log at once.
 const READ_ENTRIES: u64 = 1_024;
 
