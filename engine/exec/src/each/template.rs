@@ -273,6 +273,7 @@ mod tests {
             r#"awk '/ERROR|WARN/ {print "{name}"}'"#,
             r#"awk '{ print "{name}" "|" $0 } /a|system/ { n++ }'"#,
             r#"python3 -c 'db.execute("select 1"); print("{name}")'"#,
+            r#"python3 -c 'subprocess.run(["bash", "run.sh", "{name}"])'"#,
             r#"python3 -c 'model.eval(); print("retrieval {name}")'"#,
             r#"python3 -c 'subprocess.Popen(["wc", "{}"], shell=False)'"#,
             r#"node -p '/a/.exec("{name}")'"#,

@@ -74,12 +74,18 @@ fn identifiers(code: &str) -> impl Iterator<Item = &str> {
         .filter(|name| !name.is_empty())
 }
 
-/// Finds strings like `"/bin/sh"` and `"bash -c"`.
+/// Finds strings like `"/bin/sh"` and `"bash -c"`. A shell that is followed by a file, as in
+/// `["bash", "run.sh", name]`, runs only that file.
 fn has_quoted_shell(code: &str) -> bool {
-    code.split(QUOTES).skip(1).any(|text| {
+    let texts: Vec<&str> = code.split(QUOTES).collect();
+    texts.iter().enumerate().skip(1).any(|(at, &text)| {
         let program = text.split_once(" -").map_or(text, |(program, _)| program);
         let name = last_part(program);
-        POSIX_SHELLS.contains(&name) || OTHER_SHELLS.contains(&name)
+        let runs_file = text == program
+            && texts
+                .get(at + 2)
+                .is_some_and(|next| next.ends_with(".sh") && !next.contains([' ', '{']));
+        POSIX_SHELLS.contains(&name) && !runs_file || OTHER_SHELLS.contains(&name)
     })
 }
 
