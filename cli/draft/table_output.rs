@@ -147,7 +147,8 @@ impl Draft {
             if is_only_new && !input.everyone {
                 let message = format!("--only-new: no worker can list `{}`", input.display);
                 let failure = Failure::usage(message).hint(
-                    "put the files into an object store, or start a worker here with them in --files",
+                    "put the files into an object store, or start a worker here that has them in \
+                     --files",
                 );
                 needed.push((input.path.clone(), failure));
             }

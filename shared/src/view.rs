@@ -222,8 +222,8 @@ impl WaitReason {
                  an admin can raise it"
             }
             Self::WorkersTooOld => {
-                "upgrade a worker, because older ones cannot run this job safely; `vivat node list` \
-                 shows their releases"
+                "upgrade a worker, because older ones cannot run this job safely; \
+                 `vivat node list` shows their releases"
             }
             Self::OutsideHours => {
                 "`vivat node show WORKER` shows the hours of a worker; or start one that works now"

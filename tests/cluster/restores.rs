@@ -216,52 +216,58 @@ fn job_of_a_backup_leaves_the_objects_that_it_has_published() {
     assert_eq!(stdout(&cluster, &format!("job output {id}")), "old\t1\n");
 }
 
+/// Saves a backup, and then revokes the guest, the key of Ann, and the token that it returns.
+fn revoke_after_backup(cluster: &Cluster) -> String {
+    let text = |cluster: &Cluster, line: &str| {
+        let printed = run(cluster, line, 0).stdout;
+        String::from_utf8_lossy(&printed).trim().to_owned()
+    };
+    add_guest(cluster);
+    for name in ["ann", "thief"] {
+        write(cluster.dir(), &format!("{name}/config.toml"), "");
+    }
+    let token = text(cluster, "cluster token create --role client --id thief");
+    let lost = text(cluster, "cluster token create --role client --id ann");
+    run(
+        cluster,
+        &format!("--config ann/config.toml cluster join --as ann {lost}"),
+        0,
+    );
+    run(cluster, &format!("cluster snapshot save {BACKUP}"), 0);
+
+    let tokens = parse(&run(cluster, "cluster token list -o json", 0));
+    run(
+        cluster,
+        &format!(
+            "cluster token revoke {}",
+            tokens[0]["token_id"].as_str().expect("the list has it")
+        ),
+        0,
+    );
+    let members = parse(&run(cluster, "cluster identity list -o json", 0));
+    let ann = members
+        .as_array()
+        .expect("the list has it")
+        .iter()
+        .find(|member| member["member"] == "client/ann")
+        .expect("the list has it");
+    let key = ann["keys"][0]["key"].as_str().expect("the list has it");
+    run(
+        cluster,
+        &format!("cluster identity revoke client/ann --key {key}"),
+        0,
+    );
+    run(cluster, "cluster identity revoke client/guest", 0);
+    token
+}
+
 #[test]
 fn what_was_revoked_after_a_backup_stays_revoked_until_an_admin_allows_it() {
     let mut cluster = Cluster::start(Shape {
         workers: 1,
         ..Shape::ONE_MASTER
     });
-    let text = |cluster: &Cluster, line: &str| {
-        let printed = run(cluster, line, 0).stdout;
-        String::from_utf8_lossy(&printed).trim().to_owned()
-    };
-    add_guest(&cluster);
-    for name in ["ann", "thief"] {
-        write(cluster.dir(), &format!("{name}/config.toml"), "");
-    }
-    let token = text(&cluster, "cluster token create --role client --id thief");
-    let lost = text(&cluster, "cluster token create --role client --id ann");
-    run(
-        &cluster,
-        &format!("--config ann/config.toml cluster join --as ann {lost}"),
-        0,
-    );
-    run(&cluster, &format!("cluster snapshot save {BACKUP}"), 0);
-
-    let tokens = parse(&run(&cluster, "cluster token list -o json", 0));
-    run(
-        &cluster,
-        &format!(
-            "cluster token revoke {}",
-            tokens[0]["token_id"].as_str().unwrap()
-        ),
-        0,
-    );
-    let members = parse(&run(&cluster, "cluster identity list -o json", 0));
-    let ann = members
-        .as_array()
-        .unwrap()
-        .iter()
-        .find(|member| member["member"] == "client/ann")
-        .unwrap();
-    let key = ann["keys"][0]["key"].as_str().unwrap();
-    run(
-        &cluster,
-        &format!("cluster identity revoke client/ann --key {key}"),
-        0,
-    );
-    run(&cluster, "cluster identity revoke client/guest", 0);
+    let token = revoke_after_backup(&cluster);
     let await_list = |cluster: &mut Cluster, counts: &str, times: usize| {
         await_true("the worker has the list", || {
             cluster.worker(0).log().matches(counts).count() >= times

@@ -49,7 +49,9 @@ impl Owners {
         };
         // A test keeps a small job waiting behind another.
         let extras = Extras {
-            worker_args: ["--spare-slot=off", "--files=/"].map(str::to_owned).to_vec(),
+            worker_args: ["--spare-slot=off", "--files=/"]
+                .map(str::to_owned)
+                .to_vec(),
             ..Extras::default()
         };
         let cluster = Cluster::start_with(shape, &extras);

@@ -116,7 +116,7 @@ impl Leader {
             }
         };
         match end {
-            Some(PullEnd::Delivered(delivery)) => Ok(delivery),
+            Some(PullEnd::Delivered(delivery)) => Ok(*delivery),
             Some(PullEnd::StaleEpoch) => Err(LeaderError::StaleEpoch { worker }),
             Some(PullEnd::Superseded) | None if self.closed.is_cancelled() => {
                 Err(LeaderError::NotLeader)

@@ -2,7 +2,7 @@
 //! labels.
 //!
 //! This guides the scheduler and forbids nothing: if no live worker may run a task, one of them
-//! gets it and refuses it, and the job says why. Only a worker that is too old to refuse never does.
+//! gets it and refuses it, and the job says why. A worker that is too old to refuse never gets it.
 
 use vivat_shared::commands::{
     ENVIRONMENTS_LABEL, PROGRAMS_LABEL, SANDBOX_LABEL, SANDBOX_MISSING_LABEL,

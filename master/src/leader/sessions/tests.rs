@@ -133,7 +133,7 @@ fn pull_is_answered_with_the_orders_that_wait_and_not_without_any() {
     let Ok(PullEnd::Delivered(delivery)) = end.try_recv() else {
         panic!("not answered");
     };
-    assert_eq!(delivery, killing(attempt(7)));
+    assert_eq!(*delivery, killing(attempt(7)));
 }
 
 #[test]

@@ -49,7 +49,7 @@ impl Delivery {
 #[derive(Debug)]
 pub(in crate::leader) enum PullEnd {
     /// There is something for the worker.
-    Delivered(Delivery),
+    Delivered(Box<Delivery>),
     /// A newer pull of the same worker arrived, or the worker must say again what it holds.
     Superseded,
     /// The worker's epoch is over.
@@ -156,7 +156,10 @@ impl Sessions {
         delivery.kill.extend(orders.kill);
         delivery.take_back.extend(orders.take_back);
         if !delivery.is_empty() {
-            end(session.waiter.take(), PullEnd::Delivered(delivery));
+            end(
+                session.waiter.take(),
+                PullEnd::Delivered(Box::new(delivery)),
+            );
         }
     }
 

@@ -515,6 +515,7 @@ impl Service {
             retries: HashMap::new(),
             short_jobs: HashMap::new(),
             owners: HashMap::new(),
+            admin_jobs: Vec::new(),
         }))
     }
 }
