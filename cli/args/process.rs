@@ -224,8 +224,8 @@ pub struct WorkerArgs {
     /// connections are unencrypted and on loopback only)
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
-    /// Directory that several workers share, for containers: if --dir does not exist, it becomes a
-    /// link to the first directory in here that no other worker uses
+    /// Directory that containers share: a missing --dir becomes a link to the first directory in
+    /// here that no other worker uses
     #[arg(long, value_name = "DIR")]
     pub dirs: Option<PathBuf>,
     /// Attempts that it runs at once [default: as many as cores]

@@ -12,7 +12,7 @@ pub struct SecretsArgs {
     /// Directory with a file NAME.toml for each job's --secret NAME
     #[arg(long, value_name = "DIR")]
     pub secrets: Option<PathBuf>,
-    /// Whether jobs get its own keys for stores [default: share; after joining a party: keep]
+    /// If jobs get its store keys [default: share; in a party: keep]
     #[arg(long, value_name = "share|keep")]
     pub own_credentials: Option<OwnCredentials>,
 }

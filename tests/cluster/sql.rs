@@ -166,13 +166,14 @@ fn query_reaches_only_what_its_owner_may_read() {
     let cluster = start(1, 1);
     write_identity(&cluster, "alice", "client/submit/alice");
     cluster.run(&["data", "put", "sales", "shop/sales.csv"]);
+    let of_worker = format!(
+        "select * from read('file://{}/*', format => 'text')",
+        cluster.path("worker-0").display()
+    );
     let ask = |query| cluster.vivat(&["sql", query, "--identity", "alice"]);
     let allowed = ask("select * from 'shop/sales.csv'");
     assert!(allowed.status.success(), "{}", describe(&allowed));
-    for query in [
-        "select * from 'vivat://sales'",
-        "select * from read('worker-0/*', format => 'text')",
-    ] {
+    for query in ["select * from 'vivat://sales'", &of_worker] {
         let output = ask(query);
         assert_eq!(output.status.code(), Some(6), "{}", describe(&output));
         assert!(output.stdout.is_empty(), "{}", describe(&output));

@@ -187,6 +187,8 @@ pub fn points_in(dir: &Path) -> BTreeSet<String> {
             continue;
         }
         let source = fs::read_to_string(&path).expect("sources are text");
+        // The name of this function only ends like that of a failpoint.
+        let source = source.replace("endpoint(", "");
         for call in ["point(\"", "point(format_args!(\""] {
             let names = source.split(call).skip(1);
             let names = names.filter_map(|rest| rest.split_once('"'));
