@@ -334,9 +334,9 @@ fn worker_keeps_its_data_private_on_a_volume_that_it_cannot_close() {
             .gid(user);
         Process::spawn("pod", worker, &cluster.path("pod.log"))
     };
-    // Whoever has made this directory could read the blocks.
-    fs::create_dir(volume.join("store")).expect("root may");
-    set_mode(&volume.join("store"), 0o777);
+    // Whoever has made this directory could read the shuffle.
+    fs::create_dir(volume.join("segments")).expect("root may");
+    set_mode(&volume.join("segments"), 0o777);
     let mut refusing = start();
     assert!(!refusing.await_end(DEADLINE).success());
     assert!(
@@ -345,7 +345,7 @@ fn worker_keeps_its_data_private_on_a_volume_that_it_cannot_close() {
         refusing.log()
     );
 
-    fs::remove_dir(volume.join("store")).expect("it is empty");
+    fs::remove_dir(volume.join("segments")).expect("it is empty");
     let _worker = start();
     cluster.await_status("the worker", |status| status.workers_live() == 1);
     write(cluster.dir(), "pay.csv", INPUT);

@@ -421,6 +421,7 @@ fn open_blocks(
         false => Store::open,
     };
     let opened = open(&path, 0).map_err(failed)?;
+    crate::dir::make_private(&path).map_err(StartError::Dir)?;
     // Empty scratch only after the store has opened: a newer program's directory must stay
     // unchanged. Do it before the free space is measured.
     dir.empty_scratch().map_err(StartError::Dir)?;

@@ -131,6 +131,11 @@ impl DirError {
     }
 }
 
+/// Creates a subdirectory for data, or closes it to other users.
+pub(crate) fn make_private(path: &Path) -> Result<(), DirError> {
+    ensure_private_dir(path, None).map_err(DirError::io("use", path))
+}
+
 /// An opened, locked directory.
 #[derive(Debug)]
 pub(crate) struct WorkerDir {
@@ -162,8 +167,8 @@ impl WorkerDir {
         ensure_private_root(root, commands_group()).map_err(DirError::io("create", root))?;
         let lock = lock(root)?;
         versions::check(root)?;
-        for path in ["segments", "staging", "store"].map(|name| root.join(name)) {
-            ensure_private_dir(&path, None).map_err(DirError::io("use", &path))?;
+        for path in [root.join("segments"), root.join("staging")] {
+            make_private(&path)?;
         }
         let write = writer_of_notes(is_below(temporary, root));
         let dir = Self {
