@@ -20,9 +20,10 @@ import vivat
 from vivat._flows.repeating import flow_fingerprint
 from vivat._records import group_frames
 
-# Release 0.6.0 has neither of these.
+# Release 0.6.0 has none of these.
 NEWER_MODULES = {"vivat._flows.querying", "vivat._requirements.version_ranges"}
 NEWER_MODULES |= {"vivat._requirements.indexes", "vivat._requirements.pip_with_rules"}
+NEWER_MODULES |= {"vivat._client.masking"}
 SALES = pyarrow.table({"shop": ["a", "a", "a", "b"], "qty": [1, None, 2, 7]})
 NARROW = pyarrow.table(
     {"cents": pyarrow.array([990_000], "int32"), "qty": pyarrow.array([20_000], "int32")}
