@@ -24,6 +24,8 @@ pub struct Rules {
     pub environments: Option<PathBuf>,
     /// The credentials that it keeps from jobs.
     pub secret_paths: SecretPaths,
+    /// The caller's files with keys for stores. Only commands are kept from them.
+    pub key_files: Vec<PathBuf>,
     /// The programs that it runs. If empty, all that it has.
     programs: Vec<String>,
     /// Files that jobs may read and write by path.
@@ -64,6 +66,7 @@ impl Rules {
             commands,
             environments: None,
             secret_paths: SecretPaths::default(),
+            key_files: Vec::new(),
             programs,
             files,
         }
@@ -129,6 +132,14 @@ impl Rules {
                 detail,
             }
         })
+    }
+
+    /// Returns the real paths of all credentials that commands must not read.
+    #[must_use]
+    pub fn closed_to_commands(&self) -> Vec<PathBuf> {
+        let mut closed = self.secret_paths.current();
+        closed.extend(self.key_files.iter().filter_map(|file| followed(file)));
+        closed
     }
 
     /// Refuses a directory with credentials below it. Commands may write theirs to their working

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from conftest import started
 from distant_store import DistantStore
+from test_surroundings import landlock_version
 
 import vivat
 from vivat._client.command import binary
@@ -121,6 +122,16 @@ def test_variable_of_a_module_stays_behind_and_a_new_value_spoils_no_reuse(
         assert value.encode() in pack(flow._plan)
         assert list(flow.save("out", reuse=True)) == [token]
         del sys.modules["keyed"]
+
+
+@pytest.mark.skipif(not landlock_version(), reason="the kernel has no Landlock")
+@pytest.mark.usefixtures("store")
+def test_command_lists_and_reads_the_directory_but_not_the_keys_in_it() -> None:
+    Path("keys/lake.toml").rename("lake.toml")
+    script = 'ls "$0"; cat "$0/a.txt"; cat "$0/lake.toml" || echo closed'
+    said = run("each", "a.txt", "--secret=lake", "--", "sh", "-c", script, os.getcwd())
+    assert said.startswith("a.txt\n") and "\na\nclosed\n" in said
+    assert "owners" not in said
 
 
 @pytest.mark.slow

@@ -199,6 +199,7 @@ impl WorkerConfig {
         );
         rules.environments.clone_from(&self.environments);
         rules.secret_paths = SecretPaths::new(self.secrets.folder(), self.own_credentials);
+        rules.key_files = self.secrets.callers_key_files();
         rules
     }
 

@@ -13,7 +13,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -176,6 +176,14 @@ impl Secrets {
     #[must_use]
     pub fn folder(&self) -> Option<&Path> {
         self.0.as_ref()?.folder()
+    }
+
+    /// Returns the caller's files that commands must not read, because they have keys for stores.
+    #[must_use]
+    pub fn callers_key_files(&self) -> Vec<PathBuf> {
+        self.0
+            .as_deref()
+            .map_or_else(Vec::new, Source::callers_key_files)
     }
 
     /// Returns true if the process works for its caller, without a cluster.

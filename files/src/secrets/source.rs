@@ -106,6 +106,23 @@ impl Source {
         self.folder.as_deref()
     }
 
+    /// Returns the paths of the caller's files that have keys for stores.
+    pub(super) fn callers_key_files(&self) -> Vec<PathBuf> {
+        if self.folder.is_some() {
+            return Vec::new();
+        }
+        let files = self.files.lock();
+        files
+            .values()
+            .filter(|file| {
+                file.secret
+                    .as_ref()
+                    .is_some_and(|secret| !secret.urls.is_empty())
+            })
+            .map(|file| file.path.clone())
+            .collect()
+    }
+
     /// Returns the secrets. Looks at the files first, if the last look is as old as `age_max`.
     pub(super) fn snapshot(&self, now: Instant, age_max: Duration) -> Snapshot {
         let is_stale = || now >= self.latest.lock().0 + age_max;

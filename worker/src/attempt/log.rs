@@ -274,7 +274,7 @@ impl Host for KeptLog {
     }
 
     fn secret_paths(&self) -> Vec<PathBuf> {
-        self.rules.secret_paths.current()
+        self.rules.closed_to_commands()
     }
 }
 

@@ -85,8 +85,23 @@ const DEVICES: &[&str] = &["/dev/null", "/dev/zero", "/dev/full", "/dev/tty"];
 /// Where drivers describe their hardware. Only a command with devices reads it.
 const HARDWARE: [&str; 3] = ["/sys/bus", "/sys/class", "/sys/devices"];
 
-/// Returns what a command may read beside the system's files.
-pub(super) fn readable(confinement: &Confinement) -> Vec<PathBuf> {
+/// What is open to a command beside the system's files.
+pub(super) struct OpenPaths {
+    pub(super) readable: Vec<PathBuf>,
+    /// Directories that it may list, although it may not read all their files.
+    pub(super) listable: Vec<PathBuf>,
+}
+
+impl OpenPaths {
+    pub(super) fn new(confinement: &Confinement) -> Self {
+        Self {
+            readable: readable(confinement),
+            listable: listable(confinement),
+        }
+    }
+}
+
+fn readable(confinement: &Confinement) -> Vec<PathBuf> {
     let closed = closed(confinement);
     let open = confinement.reads.iter().map(|bytes| path(bytes).to_owned());
     let given = confinement.given.iter().map(|bytes| path(bytes).to_owned());
@@ -103,15 +118,37 @@ pub(super) fn readable(confinement: &Confinement) -> Vec<PathBuf> {
     open.chain(given).collect()
 }
 
+/// Returns the directories that [`readable`] lacks only because of closed files below them. A
+/// command may still list those, as Python does to find a module. The right extends to all
+/// directories below, so none of them may be closed.
+fn listable(confinement: &Confinement) -> Vec<PathBuf> {
+    let closed = closed(confinement);
+    if !closed.iter().any(|closed| closed.is_file()) {
+        return Vec::new();
+    }
+    let named = confinement.reads.iter().chain(&confinement.given);
+    named
+        .filter_map(|bytes| std::fs::canonicalize(path(bytes)).ok())
+        .filter(|open| !closed.iter().any(|closed| open.starts_with(closed)))
+        .filter(|open| {
+            let mut below = closed
+                .iter()
+                .filter(|closed| closed.starts_with(open))
+                .peekable();
+            below.peek().is_some() && below.all(|closed| closed.is_file())
+        })
+        .collect()
+}
+
 /// Restricts this thread and everything that it starts, permanently. Returns what the kernel lacks.
 ///
 /// `owns_processes` says that the command can change only its own processes in `/proc`.
 pub(super) fn restrict(
     confinement: &Confinement,
-    readable: &[PathBuf],
+    open: &OpenPaths,
     owns_processes: bool,
 ) -> Vec<MissingPart> {
-    match restricted(confinement, readable, owns_processes) {
+    match restricted(confinement, open, owns_processes) {
         Ok(RulesetStatus::NotEnforced) => vec![
             lacks(SandboxPart::Files, "the kernel has no Landlock"),
             signals(),
@@ -172,7 +209,7 @@ fn is_known(access: AccessFs) -> bool {
 
 fn restricted(
     confinement: &Confinement,
-    readable: &[PathBuf],
+    open: &OpenPaths,
     owns_processes: bool,
 ) -> Result<RulesetStatus, RulesetError> {
     let read = AccessFs::from_read(RULES);
@@ -203,7 +240,8 @@ fn restricted(
     let status = rules
         .create()?
         .add_rules(path_beneath_rules(system, read))?
-        .add_rules(path_beneath_rules(readable, read))?
+        .add_rules(path_beneath_rules(&open.readable, read))?
+        .add_rules(path_beneath_rules(&open.listable, AccessFs::ReadDir))?
         .add_rules(path_beneath_rules(DEVICES, device))?
         .add_rules(path_beneath_rules(&confinement.devices, device))?
         .add_rules(path_beneath_rules(

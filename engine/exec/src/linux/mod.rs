@@ -112,9 +112,9 @@ pub(super) fn confine(confinement: &Confinement) -> io::Result<Vec<MissingPart>>
     // has this setting.
     let _unknown = disable_transparent_huge_pages(false);
     let has_mounts = confinement.mounts && files::is_supported() && unprotected.is_none();
-    let readable = files::readable(confinement);
-    let owns_processes = private::mount_all(confinement, &readable, has_mounts);
-    let mut missing = files::restrict(confinement, &readable, owns_processes);
+    let open = files::OpenPaths::new(confinement);
+    let owns_processes = private::mount_all(confinement, &open, has_mounts);
+    let mut missing = files::restrict(confinement, &open, owns_processes);
     let are_files_confined = !missing.iter().any(|it| it.part == SandboxPart::Files);
     match confinement.user {
         Some(id) => {

@@ -15,7 +15,7 @@ use std::sync::OnceLock;
 use rustix::mount::{MountFlags, UnmountFlags, mount, mount_bind, unmount};
 use rustix::process::geteuid;
 
-use super::files::path;
+use super::files::{OpenPaths, path};
 use super::mounts::{make_read_only, mount_points, own_mounts};
 use crate::confinement::Confinement;
 
@@ -26,6 +26,7 @@ const PROCESSES: &str = "/proc";
 const KEPT_MAX: usize = 256;
 /// The way to what is kept can be passed, but not listed.
 const PASSAGE_MODE: u32 = 0o111;
+const LISTABLE_MODE: u32 = 0o555;
 const WRITABLE: u32 = 0o222;
 
 static FOLDERS: OnceLock<Vec<&'static Path>> = OnceLock::new();
@@ -37,7 +38,7 @@ pub(crate) fn private_folders() -> &'static [&'static Path] {
 
 /// Mounts what is possible. Returns true if the command may be allowed to write in `/proc`, because
 /// it can change only its own processes there. That is how a thread gets its name from another.
-pub(super) fn mount_all(confinement: &Confinement, readable: &[PathBuf], has_mounts: bool) -> bool {
+pub(super) fn mount_all(confinement: &Confinement, open: &OpenPaths, has_mounts: bool) -> bool {
     let is_root = geteuid().is_root();
     // A failed try does root no harm. Other users have tried in a process that ran no command.
     if !has_mounts && (!is_root || own_mounts().is_err()) {
@@ -45,7 +46,7 @@ pub(super) fn mount_all(confinement: &Confinement, readable: &[PathBuf], has_mou
     }
     let folders = [
         (SHARED_MEMORY, shared_memory(confinement)),
-        (TEMPORARY, temporary(confinement, readable)),
+        (TEMPORARY, temporary(confinement, open)),
     ];
     let mounted = folders.into_iter().filter(|(_, made)| made.is_ok());
     FOLDERS.get_or_init(|| mounted.map(|(folder, _)| Path::new(folder)).collect());
@@ -82,11 +83,11 @@ enum Kept {
     Writable(File),
 }
 
-fn temporary(confinement: &Confinement, readable: &[PathBuf]) -> io::Result<()> {
+fn temporary(confinement: &Confinement, open: &OpenPaths) -> io::Result<()> {
     let top = Path::new(TEMPORARY);
-    let kept = kept(confinement, readable)?;
+    let kept = kept(confinement, &open.readable)?;
     mount_memory(top, 0o1777, confinement.shared_memory_bytes)?;
-    keep(&kept).or_else(|error| {
+    keep(&kept, &open.listable).or_else(|error| {
         unmount(top, UnmountFlags::DETACH)?;
         Err(error)
     })
@@ -136,7 +137,7 @@ fn kept(confinement: &Confinement, readable: &[PathBuf]) -> io::Result<Vec<(Path
     Ok(all)
 }
 
-fn keep(all: &[(PathBuf, Kept)]) -> io::Result<()> {
+fn keep(all: &[(PathBuf, Kept)], listable: &[PathBuf]) -> io::Result<()> {
     let top = Path::new(TEMPORARY);
     // These hold only the way to what is kept, and become read-only.
     let mut passages = Vec::new();
@@ -149,10 +150,16 @@ fn keep(all: &[(PathBuf, Kept)]) -> io::Result<()> {
             .into_iter()
             .rev()
         {
+            let is_listable = listable.iter().any(|open| folder.starts_with(open));
+            let mode = if is_listable {
+                LISTABLE_MODE
+            } else {
+                PASSAGE_MODE
+            };
             fs::create_dir(folder)?;
-            fs::set_permissions(folder, Permissions::from_mode(PASSAGE_MODE))?;
+            fs::set_permissions(folder, Permissions::from_mode(mode))?;
             if folder.parent() == Some(top) {
-                mount_memory(folder, PASSAGE_MODE, None)?;
+                mount_memory(folder, mode, None)?;
                 passages.push(folder);
             }
         }
