@@ -7,10 +7,9 @@ use vivat_shared::limits::REDUCERS_MAX;
 use vivat_view::quantity::ByteSize;
 
 /// The value of `--reducers`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reducers {
     /// As many as the size of the input asks for.
-    #[default]
     Auto,
     /// This many. With 0 there is no shuffle.
     Count(u32),

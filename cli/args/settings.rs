@@ -42,10 +42,10 @@ pub struct JobArgs {
     #[serde(skip)]
     pub side_files: Vec<SideFileArg>,
     /// Number of partitions, and so of the result's parts; auto: by the size of the input; 0: no
-    /// shuffle, and a part for each task
-    #[arg(long, value_name = "N", default_value = vivat_shared::job::REDUCERS_DEFAULT.to_string())]
+    /// shuffle, and a part for each task [default: 4, and auto above 1 GiB of input]
+    #[arg(long, value_name = "N")]
     #[serde(deserialize_with = "scalar::<Reducers, _, _>")]
-    pub reducers: Reducers,
+    pub reducers: Option<Reducers>,
     /// A name for people
     #[arg(long, value_name = "TEXT")]
     pub name: Option<String>,

@@ -27,7 +27,8 @@ use vivat_files::source::Sharing;
 use vivat_programs::{Executable, ParameterError, Parameters};
 use vivat_shared::details::Details;
 use vivat_shared::job::{
-    HostIdentity, InputFormat, JobSpec, OutputLocation, SideFile, StepInput, StepSpec,
+    HostIdentity, InputFormat, JobSpec, OutputLocation, REDUCERS_DEFAULT, SideFile, StepInput,
+    StepSpec,
 };
 use vivat_shared::keys::KeyRecord;
 use vivat_shared::limits::NAME_BYTES_MAX;
@@ -48,6 +49,7 @@ use self::scheduled::sampled;
 use self::secrets::{NamedSecrets, SecretSource};
 use self::step_names::{check_names, step_input};
 use crate::args::FlagSources;
+use crate::args::amounts::Reducers;
 use crate::args::job::ProgramArgs;
 use crate::args::settings::{JobArgs, Param};
 
@@ -457,7 +459,8 @@ fn steps(
                 closes: step.rounds.is_some(),
                 ..StepSpec::once(
                     &step.program,
-                    own_reducers.unwrap_or(settings.reducers.count()),
+                    own_reducers
+                        .unwrap_or(settings.reducers.map_or(REDUCERS_DEFAULT, Reducers::count)),
                 )
             };
             task_flags::check_reducers(&step)?;

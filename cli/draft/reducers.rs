@@ -1,11 +1,11 @@
-//! Chooses the number of reducers for `--reducers auto`.
+//! Chooses the number of reducers for `--reducers auto`, and for a large job without that flag.
 //!
 //! It follows the input alone, and not the cluster. So a job has the same parts wherever it runs.
 
 use std::path::Path;
 
 use vivat_client::host;
-use vivat_files::source::files_of;
+use vivat_files::source::{files_of, is_quick_to_list};
 use vivat_shared::job::{REDUCERS_DEFAULT, StepSpec};
 use vivat_shared::limits::REDUCERS_MAX;
 use vivat_view::failure::Failure;
@@ -22,6 +22,8 @@ use crate::args::settings::JobArgs;
 const SPLITS_PER_REDUCER: u64 = 2;
 /// Each pair of a map and a reducer takes a byte in each master. This is half of what they allow.
 const SEGMENTS_MAX: u64 = 1 << 27;
+/// Without `--reducers`, a job with more input than this gets as many as with `auto`.
+const LARGE_INPUT_BYTES: u64 = 1 << 30;
 /// A key is looked for among so many of the newest jobs.
 const SEARCHED_JOBS_MAX: u32 = 1_000;
 
@@ -41,16 +43,26 @@ impl Draft {
         let source = SecretSource::new(app);
         let first = Self::new(what.clone(), args, given, directory, source)?;
         // The plans of stages choose their own tasks.
-        if first.settings.reducers != Reducers::Auto || first.steps.iter().all(StepSpec::has_stages)
-        {
+        if first.steps.iter().all(StepSpec::has_stages) {
             return Ok(first);
         }
         // A program's steps and their parameters depend on the number, so they are made again.
         let with_count = |count| {
             let mut first = first.clone();
-            first.settings.reducers = Reducers::Count(count);
+            first.settings.reducers = Some(Reducers::Count(count));
             Self::build(what.clone(), args, given, directory, source, Some(first))
         };
+        let split_bytes = first.settings.split_size.0;
+        match first.settings.reducers {
+            Some(Reducers::Count(_)) => return Ok(first),
+            Some(Reducers::Auto) => {}
+            None => {
+                return match first.sizes_if_large(app, given).await {
+                    Some(sizes) => with_count(reducers(&sizes, split_bytes)),
+                    None => Ok(first),
+                };
+            }
+        }
 
         // The same line must find its job again after the input has grown. The job tells only the
         // reducers of its steps, and `group-by` may have added one.
@@ -65,11 +77,21 @@ impl Draft {
             return Ok(draft);
         }
 
-        let sizes = match first.settings.size_hint {
-            Some(size) => vec![size.0],
-            None => first.file_sizes(app, given).await?,
-        };
-        with_count(reducers(&sizes, first.settings.split_size.0))
+        let _wait = super::outages::wait_for_stores(app, first.settings.outage_wait);
+        let sizes = first.file_sizes(app, given).await?;
+        with_count(reducers(&sizes, split_bytes))
+    }
+
+    /// Returns `None` if the input is small, or if this machine cannot tell its size cheaply. The
+    /// job runs all the same: its workers may reach what this machine cannot.
+    async fn sizes_if_large(&self, app: &App, given: &FlagSources<'_>) -> Option<Vec<u64>> {
+        let host = host::identity();
+        let mut patterns = self.inputs.iter().map(|input| input.clone().input(&host));
+        if self.settings.size_hint.is_none() && !patterns.all(|input| is_quick_to_list(&input)) {
+            return None;
+        }
+        let sizes = self.file_sizes(app, given).await.ok()?;
+        (total(&sizes) > LARGE_INPUT_BYTES).then_some(sizes)
     }
 
     /// Returns the reducers of each step of the job that has this draft's key and inputs.
@@ -97,10 +119,12 @@ impl Draft {
     }
 
     async fn file_sizes(&self, app: &App, given: &FlagSources<'_>) -> Result<Vec<u64>, Failure> {
+        if let Some(size) = self.settings.size_hint {
+            return Ok(vec![size.0]);
+        }
         let client = app.cluster.as_ref().map(|_| app.client()).transpose()?;
         let (host, mut sizes) = (host::identity(), Vec::new());
         let own = self.own_output();
-        let _wait = super::outages::wait_for_stores(app, self.settings.outage_wait);
         for input in super::sampled(&self.inputs, given)?.iter() {
             match files_of(&input.clone().input(&host), &own, client.as_ref()).await {
                 Ok(files) => sizes.extend(files.iter().map(|planned| planned.file.bytes)),
@@ -116,11 +140,16 @@ impl Draft {
     }
 }
 
+fn total(sizes: &[u64]) -> u64 {
+    sizes.iter().copied().fold(0, u64::saturating_add)
+}
+
 /// Returns the reducers for files of these sizes.
 fn reducers(sizes: &[u64], split_bytes: u64) -> u32 {
     let split_bytes = split_bytes.max(1);
-    let bytes = sizes.iter().copied().fold(0, u64::saturating_add);
-    let wanted = bytes.div_ceil(split_bytes).div_ceil(SPLITS_PER_REDUCER);
+    let wanted = total(sizes)
+        .div_ceil(split_bytes)
+        .div_ceil(SPLITS_PER_REDUCER);
 
     let splits = sizes
         .iter()

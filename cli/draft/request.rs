@@ -146,7 +146,8 @@ impl Request {
             notify,
             reading,
         } = settings;
-        self.set("reducers", (*reducers == Reducers::Auto, reducers.count()));
+        let reducers = reducers.map(|reducers| (reducers == Reducers::Auto, reducers.count()));
+        self.set("reducers", reducers);
         self.set("name", name);
         self.set("comment", comment);
         self.set("source", source);

@@ -20,7 +20,7 @@ use crate::requirements::{self, Requirements};
 ///
 /// Exit 2 for flags without effect, and those of [`Draft::new`].
 pub fn draft(app: &App, mut args: EachArgs, given: &FlagSources<'_>) -> Result<Draft, Failure> {
-    if given.explicit("reducers") && matches!(args.job.reducers, Reducers::Count(1..)) {
+    if given.explicit("reducers") && matches!(args.job.reducers, Some(Reducers::Count(1..))) {
         return Err(Failure::usage(
             "--reducers has no effect: `each` has no shuffle",
         ));

@@ -28,6 +28,7 @@ fn automatic_reducers_follow_the_size_of_a_file_a_dataset_a_pipe_or_a_hint() {
         ("job.toml vivat://in", 6),
         ("job.toml in.txt --size-hint 17KiB", 9),
         ("job.toml in.txt --reducers 2", 2),
+        ("sort in.txt", 4),
     ] {
         let plan = parse(&run(&cluster, &format!("job plan {job} {flags}"), 0));
         let ended = parse(&run(&cluster, &format!("run {job} {flags}"), 0));
@@ -75,6 +76,20 @@ fn automatic_reducers_follow_the_size_of_a_file_a_dataset_a_pipe_or_a_hint() {
     let first = parse(&run(&cluster, &keyed, 0));
     write(cluster.dir(), "in.txt", falling.repeat(2));
     assert_eq!(parse(&run(&cluster, &keyed, 0))["job_id"], first["job_id"]);
+}
+
+#[test]
+fn job_without_reducers_gets_them_by_its_size_above_one_gibibyte() {
+    let dir = tempfile::tempdir().unwrap();
+    let sparse = std::fs::File::create(dir.path().join("in.txt")).unwrap();
+    for (bytes, reducers) in [(1 << 30, 4), (2 << 30, 32)] {
+        sparse.set_len(bytes).unwrap();
+        let plan = command(dir.path())
+            .args("job plan word-count in.txt -o json".split(' '))
+            .output()
+            .unwrap();
+        assert_eq!(parse(&plan)["parts"], reducers, "{}", describe(&plan));
+    }
 }
 
 #[test]

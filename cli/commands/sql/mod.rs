@@ -305,8 +305,10 @@ impl<'a> Session<'a> {
             (PARTS_FORMAT, format.to_owned()),
         ];
         let suffix = has_files.then(|| (PART_SUFFIX, format!(".{format}")));
-        let partitions = self.given.is_set("reducers") && job.reducers != Reducers::Auto;
-        let partitions = partitions.then(|| (PARTITIONS, job.reducers.count().to_string()));
+        let partitions = match job.reducers {
+            Some(Reducers::Count(count)) => Some((PARTITIONS, count.to_string())),
+            Some(Reducers::Auto) | None => None,
+        };
         let parts = args.parts.map(|count| (PARTS, count.to_string()));
         let params = params.into_iter().chain(suffix).chain(partitions);
         let params = params.chain(parts).chain(table_flags::parameters(args));

@@ -19,7 +19,7 @@ use super::splits::{CutOptions, PlanWriter, divided};
 use super::urls;
 use crate::datasets::PlannedFile;
 use crate::remote::off_runtime;
-use crate::remote::{Downloads, Purpose, Stores};
+use crate::remote::{Downloads, Location, Purpose, Scheme, Stores};
 use serde::Serialize;
 use vivat_shared::reading::{Reading, TableFormat};
 
@@ -78,6 +78,15 @@ pub async fn preview(
     }
     let cut = spawn_blocking(move || cut(listed, cutting)).await;
     cut.unwrap_or_else(|_| Err(panicked()))
+}
+
+/// Returns true if [`files_of`] tells the sizes of an input's files without much waiting. It does
+/// not for a store without the client's keys, or for a web server, which may send the whole file.
+#[must_use]
+pub fn is_quick_to_list(pattern: &InputPattern) -> bool {
+    Location::parse(&pattern.path).map_or(true, |place| {
+        place.scheme != Scheme::Web && Stores::for_client().has_keys_for(place.scheme)
+    })
 }
 
 /// Lists the files of an input, wherever it is.
