@@ -8,12 +8,12 @@ use vivat_view::curve::{names, readable};
 use vivat_view::failed_inputs::InputCounts;
 use vivat_view::failure::Failure;
 use vivat_view::quantity::{ByteSize, TimeSpan, counted};
-use vivat_view::{details, format, stages};
+use vivat_view::{format, receipts, stages};
 
 use super::App;
 use super::table::{TextTable, number, text};
 
-/// Summarises a job that succeeded, in one line. A load or a training has a second one.
+/// Summarises a job that succeeded, in one line. Its receipts and a training's result follow.
 pub fn summary(job: &JobView) -> String {
     let took = TimeSpan(format::took(job).unwrap_or_default());
     let input = ByteSize(job.input_bytes);
@@ -50,7 +50,7 @@ pub fn summary(job: &JobView) -> String {
             vivat_view::restore::summary(&restored)
         }
         0 if let Some(vacuumed) = job.details.get() => vivat_view::vacuum::summary(&vacuumed),
-        // The written rows are mostly old ones. A remark counts those that were removed and added.
+        // The written rows are mostly old ones. A receipt counts those that were removed and added.
         0 if job.details.get::<TableCommit>().is_some() => {
             let files = counted(job.details.sums::<WrittenFiles>().count, "file");
             format!(
@@ -78,7 +78,7 @@ pub fn summary(job: &JobView) -> String {
         last => format!("{} steps over {input}", u32::from(last) + 1),
     };
     let mut lines = vec![format!("{} succeeded in {took}: {work}", job.job_id)];
-    lines.extend(details::load_files(job));
+    lines.extend(receipts::all(job).into_iter().map(|receipt| receipt.text));
     lines.extend(vivat_view::models::summary(job));
     lines.join("\n")
 }

@@ -170,11 +170,12 @@ impl App {
             if !self.print.is_json() {
                 let stale = vivat_view::commits::stale_ledger(job);
                 let of_source = vivat_view::details::source_warnings(job);
-                let mut removal = vivat_view::commits::key_warnings(job);
-                removal.extend(vivat_view::commits::removal(job));
-                removal.extend(vivat_view::restore::remarks(job));
-                for warning in stale.into_iter().chain(of_source).chain(removal) {
+                let of_keys = vivat_view::commits::key_warnings(job);
+                for warning in stale.into_iter().chain(of_source).chain(of_keys) {
                     note(&warning.text);
+                }
+                if let Some(receipt) = vivat_view::receipts::removal(job) {
+                    note(&receipt);
                 }
             }
             return;

@@ -32,27 +32,6 @@ pub fn note_early(app: &App, draft: &mut Draft) {
     for remark in vivat_view::commands::likely_mistakes(&draft.details) {
         app.note_early(remark);
     }
-    if let Some(file) = readable_keys(draft) {
-        app.note_early(vivat_view::commands::readable_secret(&file));
-    }
-}
-
-/// Returns a file in which commands can read the caller's store keys. The sandbox cannot close
-/// that one file: commands could then no longer list the directory.
-fn readable_keys(draft: &Draft) -> Option<String> {
-    if !draft
-        .steps
-        .iter()
-        .any(vivat_shared::commands::runs_commands)
-    {
-        return None;
-    }
-    let secrets = draft.secrets.values.all();
-    secrets
-        .values()
-        .filter(|secret| !secret.urls.is_empty())
-        .map(|secret| format!("{}.toml", secret.name))
-        .find(|file| Path::new(file).is_file())
 }
 
 fn misleading_output(draft: &Draft) -> Option<MisleadingOutput> {

@@ -14,7 +14,6 @@ use vivat_shared::commands::has_side_effects;
 use vivat_shared::dataset::SCHEME;
 use vivat_shared::limits::JOB_KEY_BYTES_MAX;
 use vivat_shared::view::{JobState, JobView};
-use vivat_view::details::Remark;
 use vivat_view::quantity::TimeSpan;
 
 use super::input_names;
@@ -78,14 +77,14 @@ impl Reupload {
 
         let lost = format!("{} has failed because its upload is lost", job.job_id);
         if let Some(obstacle) = self.obstacle(client, job).await {
-            app.note_own(remark(format!("{lost}; it is not repeated: {obstacle}")));
+            app.note(&format!("{lost}; it is not repeated: {obstacle}"));
             return None;
         }
         self.uploads += 1;
-        app.note_own(remark(format!(
+        app.note(&format!(
             "{lost}; uploading again for a new job (try {} of {UPLOADS_MAX})",
             self.uploads
-        )));
+        ));
 
         let mut draft = self.original.clone();
         draft.earlier = None;
@@ -130,11 +129,6 @@ impl Reupload {
             Err(error) => Some(error.to_string()),
         }
     }
-}
-
-fn remark(text: String) -> Remark {
-    let kind = "lost-upload";
-    Remark { kind, text }
 }
 
 fn places(draft: &Draft) -> impl Iterator<Item = &Location> {

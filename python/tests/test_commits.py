@@ -112,7 +112,7 @@ def test_new_column_comes_with_its_first_value() -> None:
     assert "--add-columns" in sql_line(f"{LOAD} --append", 2)
     said = sql_line(f"{LOAD} --append --add-columns")
     assert "added the column `user.age` as bigint" in said
-    assert "`late` is added to the table only" in said
+    assert "`late`" not in said
     arrive(3, late=7)
     sql_line(f"{LOAD} --append --add-columns")
 
@@ -128,7 +128,7 @@ def test_advised_change_of_a_type_keeps_rows_and_loaded_files() -> None:
     Path("raw/2.csv").write_text("n,price\n2,9.99\n")
     line = sql_line(f"{LOAD} --append", 1).split("vivat sql ")[1].split("`")[0]
     said = sql_line(line.replace("COLUMN", "price").replace("TYPE", "double").replace("TABLE", "t"))
-    assert "no longer partitioned by `n`" in said and "forgets" not in said
+    assert "forgets" not in said
     assert "1 new file, 1 loaded before" in sql_line(f"{LOAD} --append")
     assert column("price") == [9.5, 9.99]
 

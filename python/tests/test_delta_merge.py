@@ -124,7 +124,7 @@ def test_change_takes_all_old_rows_of_its_key_unless_one_is_newer() -> None:
     said = merge("from 'c.csv'", "--newest-by=seq", "--delete-where=op = 'D'")
     assert rows() == [(1, 5), (2, 1), (2, 9), (4, 9), (5, 5), (None, 1)]
     assert "adds 1 row, replaces 1, and removes 2" in said
-    assert "changes of 2 keys" in said and "no column `op`" in said
+    assert "changes of 2 keys" in said
 
 
 def test_delete_needs_no_values_and_add_columns_takes_the_column_of_newest_by() -> None:

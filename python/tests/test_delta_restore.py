@@ -60,7 +60,7 @@ def test_restore_loses_to_new_rows_but_keeps_its_files_from_a_vacuum(rival: str)
         if rival == "append":
             write(2, "append")
         else:
-            assert "for a restore" in sql(*AT_ONCE).stderr
+            assert "deleted 0 data files" in sql(*AT_ONCE).stderr
     finally:
         Path("orders").write_text("")
         code = job.wait(120)

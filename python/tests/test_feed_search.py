@@ -32,7 +32,7 @@ GATE_SEEDS = [129, 275, 365, 700110]
 COVERING_SEEDS = [*GATE_SEEDS, 1, 3, 5, 7, 14, 38, 81, 106, 121, 188, 327]
 REFUSALS_MAX = 5
 SHRINKING_TRIES_MAX = 60
-REMARKS = ["joined-keys", "null-lines", "text-key", "text-order"]
+REMARKS = ["joined-keys", "text-key", "text-order"]
 # A long run must meet each of these.
 OUTCOMES = [
     "key has a guessed type",

@@ -65,7 +65,7 @@ def test_load_reads_only_new_files_and_commits_nothing_without_one() -> None:
     arrive(1, 2)
     assert "2 new files, 0 loaded before" in load(query="explain from raw").stdout
     assert not Path("lake").exists()
-    says(load(), 0, "the new table has: n bigint")
+    says(load(), 0, "later rows must fit: n bigint")
     Path("raw/empty.csv").touch()
     Path("raw/rotated.gz").write_bytes(gzip.compress(b""))
     says(load("raw"), 0, "no new files, 2 loaded before")
@@ -96,7 +96,7 @@ def test_files_without_rows_do_not_decide_the_types_of_a_new_table() -> None:
     Path("raw/0.csv").write_text("n\n")
     says(load(), 0, "a later load will create the table")
     arrive(1)
-    says(load(), 0, "the new table has: n bigint")
+    says(load(), 0, "later rows must fit: n bigint")
     assert loaded() == [1]
 
 
@@ -184,7 +184,7 @@ def test_advised_reload_replaces_only_the_rows_of_the_corrected_file() -> None:
     refused = load(absolute, query=query)
     says(refused, 1, "removes only this file's old rows")
     says(refused, 1, "loaded files that are gone from the input (1, like")
-    says(load(absolute, how=advised(refused), query=query), 0, "left 1 new file for the next")
+    says(load(absolute, how=advised(refused), query=query), 0, "1 new file")
     says(load(query=query), 0, "1 new file, 1 loaded before")
     assert loaded() == [1, 3, 7, 8]
 
@@ -253,8 +253,7 @@ def test_ledger_keeps_the_types_of_each_source_and_its_advice_lets_a_load_go_on(
     Path("raw/us-2.csv").write_text("k;p\nus;0,5\n")
     says(load("raw/us-*", query=query), 1, "raw/us-2.csv: it changes column `p`")
     query, tables = query.replace("raw", "other"), {"other": "raw/us-*"}
-    with pytest.warns(match="read by value"):
-        vivat.write_sql(query, "lake", "delta", tables=tables, only_new="other", append=True)
+    vivat.write_sql(query, "lake", "delta", tables=tables, only_new="other", append=True)
     assert loaded() == [5, 12, 12_000, 12_345]
 
 

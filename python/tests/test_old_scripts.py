@@ -116,8 +116,7 @@ def test_only_nan_makes_another_job_for_a_key() -> None:
 def test_query_keeps_narrow_types_until_they_overflow() -> None:
     sold = vivat.table(NARROW).map(dict).save("sold", "parquet")
     assert vivat.sql("select cents + qty from sold", sold=sold).arrow().schema.types == ["int32"]
-    with pytest.warns(vivat.Remark, match="overflowed with the types of sold"):
-        total = vivat.sql("select cents * qty as total from sold", sold=sold)
+    total = vivat.sql("select cents * qty as total from sold", sold=sold)
     assert total.records() == [{"total": 19_800_000_000}]
     with pytest.raises(vivat.UsageError, match="overflow"):
         vivat.sql("select value * value from large", large=vivat.items([{"value": 2**62}]))
@@ -129,8 +128,7 @@ def test_key_finds_the_query_that_has_run_with_wide_types(cluster: vivat.Cluster
         query = "select cents * qty as total from sold"
         return cluster.write_sql(query, "lake", "delta", tables=tables, append=True, key="narrow")
 
-    with pytest.warns(vivat.Remark, match="overflowed"):
-        first = append()
+    first = append()
     jobs = len(cluster.jobs(limit=10_000))
     assert append().job["job_id"] == first.job["job_id"]
     assert len(cluster.jobs(limit=10_000)) == jobs

@@ -45,7 +45,10 @@ def test_logs_left_files_and_misleading_names_get_remarks(cluster: vivat.Cluster
 
     for flow in cluster.items([1]), cluster.files("a.txt"):
         with pytest.warns(vivat.Remark) as warned:
-            flow.map(plot).save("~/rows.tsv", overwrite=True)
+            saved = flow.map(plot).save("~/rows.tsv", overwrite=True)
+        [receipt] = saved.job["receipts"]
+        assert "1 line" in receipt["text"] and "vivat job logs job-" in receipt["text"]
         said = " ".join(str(one.message) for one in warned)
-        for words in "1 line", "vivat job logs job-", "plots/1.svg", "called `~`", "has JSON":
+        assert "vivat job logs" not in said
+        for words in "plots/1.svg", "called `~`", "has JSON":
             assert words in said

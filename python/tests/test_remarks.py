@@ -30,11 +30,32 @@ def test_skipped_file_is_a_warning_at_the_users_line(tmp_path: Path) -> None:
 def test_warnings_of_a_query_are_the_remarks_of_its_job(
     tmp_path: Path, cluster: vivat.Cluster
 ) -> None:
-    (tmp_path / "a.csv").write_text("price\n$5\n$7\n")
+    (tmp_path / "a.csv").write_text("price\n5%\n7%\n")
     with pytest.warns(vivat.Remark, match="was read by value") as warned:
         result = cluster.sql("select sum(price) from t", t=tmp_path / "a.csv")
     shown = cluster.job(result.job["job_id"]).describe()["remarks"]
     assert [str(one.message) for one in remarks(warned)] == [remark["text"] for remark in shown]
+
+
+def test_new_table_remarks_only_on_guessed_types(tmp_path: Path) -> None:
+    (tmp_path / "a.csv").write_text("id,price,code\n1,9.5,7\n")
+    source = f"read('{tmp_path}/a.csv', types = {{code: 'text'}})"
+    named = "cast(price as double) as price, code, filename, 1 as one"
+    with pytest.warns(vivat.Remark, match="must fit: id bigint, twice bigint; "):
+        vivat.write_sql(f"select id, id * 2 twice, {named} from {source}", tmp_path / "t", "delta")
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", vivat.Remark)
+        vivat.write_sql(f"select {named} from {source}", tmp_path / "u", "delta")
+
+
+@pytest.mark.filterwarnings("error::vivat.Remark")
+def test_commit_has_a_receipt_and_no_warning(tmp_path: Path) -> None:
+    table = tmp_path / "t"
+    vivat.write_sql("select 1 as id union all select 2", table, "delta")
+    job = vivat.execute("delete from t where id = 1", tables={"t": table})
+    [receipt] = job["receipts"]
+    assert receipt["kind"] == "commit"
+    assert receipt["text"].startswith("version 1 removes 1 row; to undo it: vivat sql ")
 
 
 def test_flow_without_results_has_no_remark(tmp_path: Path) -> None:

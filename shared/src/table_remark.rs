@@ -122,6 +122,10 @@ pub struct TableRemark {
     pub(crate) is_column_cut: bool,
     #[prost(bool, tag = "6")]
     pub(crate) is_value_cut: bool,
+    /// The values of [`Topic::ReadAs`] could also mean something else, as `$1,234` and `5%` do.
+    #[prost(bool, tag = "7")]
+    #[serde(default)]
+    pub(crate) has_other_reading: bool,
 }
 
 impl Detail for TableRemark {
@@ -156,7 +160,23 @@ impl TableRemark {
             detail: shortened(detail, bytes_max),
             is_column_cut: column.len() > TYPED_BYTES_MAX,
             is_value_cut: value.len() > bytes_max,
+            has_other_reading: false,
         }
+    }
+
+    /// Returns this remark for values that may, or may not, mean something else.
+    #[must_use]
+    pub fn with_other_reading(self, has_other_reading: bool) -> Self {
+        Self {
+            has_other_reading,
+            ..self
+        }
+    }
+
+    /// Returns false if values were read in the only possible way. The user need not know that.
+    #[must_use]
+    pub fn is_doubt(&self) -> bool {
+        self.topic() != Topic::ReadAs || self.has_other_reading
     }
 }
 

@@ -191,7 +191,7 @@ fn job_with_too_many_remarks_says_so() {
     write(
         cluster.dir(),
         "a.csv",
-        format!("{}\n{}\n", columns.join(","), ["$5"; 50].join(",")),
+        format!("{}\n{}\n", columns.join(","), ["5%"; 50].join(",")),
     );
     let query = format!("select {} from 'a.csv'", columns.join(" + "));
     let told = describe(&cluster.vivat(&["sql", &query]));

@@ -68,17 +68,22 @@ fn blocks_get_two_copies_although_the_chosen_worker_is_dead() {
 #[test]
 fn job_says_that_its_result_lacks_copies_until_a_worker_has_taken_them() {
     let mut cluster = far_cluster(ALONE);
-    let ran = cluster.vivat(&words(
-        "run word-count in --reducers 1 --output vivat://out",
-    ));
+    let line = words("run word-count in --reducers 1 --output vivat://out --overwrite");
     let lack = "the result has 1 block with too few copies";
-    assert!(describe(&ran).contains(lack), "{}", describe(&ran));
-    assert!(printed(&cluster, "job show job-1").contains(lack));
+    let alone = describe(&cluster.vivat(&line));
+    assert!(!alone.contains(lack), "{alone}");
 
     cluster.add_worker();
+    cluster.await_status("two workers", |status| status.0["workers"]["live"] == 2);
+    cluster.run(&words("node drain worker-2"));
+    let ran = describe(&cluster.vivat(&line));
+    assert!(ran.contains(lack), "{ran}");
+    assert!(printed(&cluster, "job show job-2").contains(lack));
+
+    cluster.run(&words("node resume worker-2"));
     cluster.poll(
         "all copies",
-        || cluster.show("job-1"),
+        || cluster.show("job-2"),
         |job| job.0["short_blocks"] == 0,
     );
 }

@@ -179,8 +179,7 @@ fn commands_upload_again_when_all_copies_are_lost() {
     assert_success(&submitted);
     assert_eq!(cluster.run(&words("data cat out")), b"one\t1\ntwo\t2\n");
     let job = parse(&submitted);
-    let remarks = job["remarks"].as_array().expect("a list");
-    assert!(remarks.iter().any(|remark| remark["kind"] == "lost-upload"));
+    assert_eq!(cluster.jobs().len(), 4, "each client submits a second job");
 
     // The same key leads to the job that has succeeded, and makes no further one.
     let again = cluster.vivat(&words(&keyed));

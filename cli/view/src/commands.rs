@@ -1,17 +1,13 @@
-//! Remarks on what commands have said and left, and on likely mistakes in how a job was typed.
+//! Remarks on what commands have left, and on likely mistakes in how a job was typed.
 
-use vivat_shared::details::{
-    Details, ForeignPlaceholder, LeftFile, LoggedLines, MisleadingOutput, TemporaryLogs,
-};
+use vivat_shared::details::{Details, ForeignPlaceholder, LeftFile, MisleadingOutput};
 use vivat_shared::view::JobView;
 
 use crate::details::Remark;
-use crate::quantity::counted;
 
 /// Returns all of these remarks.
 pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = likely_mistakes(&job.details);
-    remarks.extend(logs(job));
     remarks.extend(job.details.get().map(left_files));
     remarks
 }
@@ -38,35 +34,11 @@ pub fn likely_mistakes(details: &Details) -> Vec<Remark> {
     remarks
 }
 
-/// Returns the remark on a secret's file in the current directory.
-#[must_use]
-pub fn readable_secret(file: &str) -> Remark {
-    let text = format!(
-        "commands can read the keys in ./{file}: move it out of this directory, and give --secret \
-         its path"
-    );
-    Remark::new("readable-secret", text)
-}
-
 pub(crate) fn foreign_placeholder(
     ForeignPlaceholder { typed, advice }: ForeignPlaceholder,
 ) -> Remark {
     let text = format!("{typed} is a placeholder of GNU parallel, and is not replaced: {advice}");
     Remark::new("foreign-placeholder", text)
-}
-
-fn logs(job: &JobView) -> Option<Remark> {
-    let LoggedLines { count } = job.details.get()?;
-    let advice = match job.details.get() {
-        None => format!("see `vivat job logs {}`", job.job_id),
-        Some(TemporaryLogs { are_hidden: true }) => "a run without -o json shows it".to_owned(),
-        Some(TemporaryLogs { are_hidden: false }) => return None,
-    };
-    let lines = counted(count, "line");
-    Some(Remark::new(
-        "logs",
-        format!("tasks printed {lines} to standard error: {advice}"),
-    ))
 }
 
 fn left_files(

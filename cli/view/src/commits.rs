@@ -1,8 +1,8 @@
 //! Makes sentences of what a job has done to its Delta table.
 
 use vivat_shared::details::{
-    AddedColumn, Details, DroppedPartitions, ExtraColumn, JoinedKeys, PrintedKey, StaleLedger,
-    StaleReason, TableCommit, TextKey, TextOrder, UnstoredColumn,
+    AddedColumn, Details, JoinedKeys, PrintedKey, StaleLedger, StaleReason, TableCommit, TextKey,
+    TextOrder,
 };
 use vivat_shared::view::{JobState, JobView};
 
@@ -13,39 +13,46 @@ use crate::quantity::counted;
 pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = Vec::from_iter(stale_ledger(job));
     if job.state == JobState::Succeeded {
-        remarks.extend(column_remarks(&job.details));
         remarks.extend(merge_remarks(&job.details));
         remarks.extend(key_warnings(job));
-        remarks.extend(commit_remark(job));
-        remarks.extend(undo_remark(job));
     }
     remarks
 }
 
-/// Says which rows a job has removed, and how to undo that. It is printed also under `--quiet`.
-pub fn removal(job: &JobView) -> Vec<Remark> {
-    let Some(undo) = undo_remark(job).filter(|_| job.state == JobState::Succeeded) else {
-        return Vec::new();
-    };
-    commit_remark(job).into_iter().chain([undo]).collect()
-}
-
-fn commit_remark(job: &JobView) -> Option<Remark> {
-    Some(Remark::new("table-commit", commit_text(job.details.get()?)))
-}
-
-fn undo_remark(job: &JobView) -> Option<Remark> {
-    let commit: TableCommit = job.details.get()?;
-    if commit.removed_rows == 0 {
-        return None;
+/// Returns a clause for each thing that a commit has changed or left alone.
+pub(crate) fn changes(details: &Details) -> Vec<String> {
+    let mut clauses = Vec::new();
+    if let Some(commit) = details.get::<TableCommit>() {
+        clauses.push(commit_text(commit));
+        if commit.late_keys > 0 {
+            let keys = counted(commit.late_keys, "key");
+            clauses.push(format!(
+                "left out the changes of {keys}, because the table has newer rows"
+            ));
+        }
     }
-    Some(undo(job, commit.version?.checked_sub(1)?))
+    for AddedColumn { name, data_type } in details.all() {
+        let data_type = sql_name(&data_type);
+        clauses.push(format!("added the column `{name}` as {data_type}"));
+    }
+    clauses
 }
 
-/// Names the command that returns the job's table to a version.
-pub(crate) fn undo(job: &JobView, before: u64) -> Remark {
-    let line = sql_line("restore", &job.output, &format!(" to version {before}"));
-    Remark::new("table-undo", format!("to undo it: {line}"))
+/// Returns the command that undoes a restore, or a commit that has removed rows.
+pub(crate) fn undo_command(job: &JobView) -> Option<String> {
+    let before = match crate::restore::report(job) {
+        Some(restored) if restored.dry_run || !restored.changes_table => return None,
+        Some(restored) => restored.previous_version,
+        None => {
+            let commit: TableCommit = job.details.get()?;
+            if commit.removed_rows == 0 {
+                return None;
+            }
+            commit.version?.checked_sub(1)?
+        }
+    };
+    let clause = format!(" to version {before}");
+    Some(sql_line("restore", &job.output, &clause))
 }
 
 fn commit_text(commit: TableCommit) -> String {
@@ -113,7 +120,7 @@ pub fn key_warnings(job: &JobView) -> Vec<Remark> {
     remarks
 }
 
-/// Says how a merge has read its key, and what it has left out.
+/// Says how a merge has read its key.
 fn merge_remarks(details: &Details) -> Vec<Remark> {
     let mut remarks = Vec::new();
     for TextKey {
@@ -134,43 +141,6 @@ fn merge_remarks(details: &Details) -> Vec<Remark> {
             )
         };
         remarks.push(Remark::new("text-key", text));
-    }
-    for UnstoredColumn { name } in details.all() {
-        let text = format!("the table has no column `{name}`, so only --delete-where has used it");
-        remarks.push(Remark::new("unstored-column", text));
-    }
-    if let Some(TableCommit {
-        late_keys: late_keys @ 1..,
-        ..
-    }) = details.get()
-    {
-        let keys = counted(late_keys, "key");
-        let text = format!("left out the changes of {keys}, because the table has newer rows");
-        remarks.push(Remark::new("late-changes", text));
-    }
-    remarks
-}
-
-fn column_remarks(details: &Details) -> Vec<Remark> {
-    let added: Vec<AddedColumn> = details.all().collect();
-    let mut remarks = Vec::new();
-    for AddedColumn { name, data_type } in &added {
-        let data_type = sql_name(data_type);
-        let text = format!("added the column `{name}` as {data_type}; it is null in earlier rows");
-        remarks.push(Remark::new("added-column", text));
-    }
-    for ExtraColumn { name } in details.all() {
-        if added.iter().all(|column| column.name != name) {
-            let text = format!("`{name}` is added to the table only with its first value");
-            remarks.push(Remark::new("waiting-column", text));
-        }
-    }
-    if let Some(DroppedPartitions { columns }) = details.get() {
-        let text = format!(
-            "the table is no longer partitioned by `{columns}`: --overwrite-schema keeps only the \
-             partitions that --partition-by names"
-        );
-        remarks.push(Remark::new("dropped-partitions", text));
     }
     remarks
 }

@@ -6,23 +6,19 @@ use serde::Serialize;
 use vivat_shared::commands::SERVES;
 use vivat_shared::details::{
     AbsentColumn, Details, DialectRemark, DroppedCounters, EmptyInput, FirstLoad, GoneFiles,
-    HiddenNames, HiddenObjects, Inputs, LoadFiles, NewColumn, NewTable, NullLines, OutdatedResults,
-    OverruledWorker, ReplacedInputs, RetypedColumn, SkippedOutput, UncheckedAbsence,
-    UndeletedFiles, UnguardedOutput, UnguardedTable, WaitingFiles, WidenedColumn, WrittenFiles,
+    HiddenNames, HiddenObjects, Inputs, LoadFiles, NewColumn, NewTable, OutdatedResults,
+    OverruledWorker, ReplacedInputs, RetypedColumn, UncheckedAbsence, UndeletedFiles,
+    UnguardedOutput, UnguardedTable, WidenedColumn, WrittenFiles,
 };
 use vivat_shared::health::HealthCause;
 use vivat_shared::ids::WorkerId;
-use vivat_shared::job::REDUCERS_DEFAULT;
 use vivat_shared::shown::shown;
-use vivat_shared::table_output::new_files;
 use vivat_shared::view::{JobState, JobView};
 
 use crate::format::quoted;
-use crate::quantity::{ByteSize, counted};
+use crate::quantity::counted;
 use crate::worker_names::{self, WorkerNames};
 
-/// From this size of the input on, the default number of reducers gets a remark.
-const LARGE_INPUT_BYTES: u64 = 16 << 30;
 /// The only kind of remark that mentions workers.
 const OVERRULED_WORKER: &str = "overruled-worker";
 
@@ -58,13 +54,6 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = input_remarks(job);
     remarks.extend(load_remarks(job));
     remarks.extend(source_remarks(job));
-    if let Some(NullLines { count }) = job.details.get() {
-        let text = format!(
-            "passed over {} of JSON with only `null`",
-            counted(count, "line")
-        );
-        remarks.push(Remark::new("null-lines", text));
-    }
     remarks.extend(job.details.all().map(overruled_worker));
     if let Some(UncheckedAbsence { place }) = job.details.get() {
         let text = format!(
@@ -75,7 +64,7 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
         remarks.push(Remark::new("unchecked-absence", text));
     }
     if job.state == JobState::Succeeded {
-        remarks.extend(new_table_remarks(job));
+        remarks.extend(guessed_types(job));
         remarks.extend(overlap_remarks(&job.details));
         remarks.extend(result_remarks(job));
         for DialectRemark { text } in job.details.all() {
@@ -107,14 +96,6 @@ fn input_remarks(job: &JobView) -> Vec<Remark> {
             "empty-input",
             format!("{} is empty", shown(&input)),
         ));
-    }
-    let has_default_reducers = job.map.total > 0 && job.reduce.total == REDUCERS_DEFAULT;
-    if has_default_reducers && job.input_bytes >= LARGE_INPUT_BYTES {
-        let input = ByteSize(job.input_bytes);
-        let text = format!(
-            "{REDUCERS_DEFAULT} reducers share {input} of input; --reducers auto gives more"
-        );
-        remarks.push(Remark::new("few-reducers", text));
     }
     remarks
 }
@@ -181,11 +162,6 @@ fn source_remarks(job: &JobView) -> Vec<Remark> {
         return remarks;
     }
     remarks.extend(gone_files(job));
-    if let Some(WaitingFiles { count }) = job.details.get() {
-        let files = counted(count, "new file");
-        let text = format!("left {files} for the next load: --reload reads only what it names");
-        remarks.push(Remark::new("waiting-files", text));
-    }
     remarks
 }
 
@@ -209,31 +185,34 @@ fn gone_files(job: &JobView) -> Option<Remark> {
     Some(Remark::new("gone-files", text))
 }
 
-fn new_table_remarks(job: &JobView) -> Vec<Remark> {
-    let details = &job.details;
-    let Some(table) = details.get::<NewTable>() else {
-        return Vec::new();
-    };
-    if details.get::<LoadFiles>().is_some() && details.sums::<WrittenFiles>().count == 0 {
-        let text = "there are no rows yet, so a later load will create the table";
-        return vec![Remark::new("no-table-yet", text)];
+/// Returns true if a load has created no table, because its files have no rows.
+pub(crate) fn lacks_first_rows(job: &JobView) -> bool {
+    job.state == JobState::Succeeded
+        && job.details.get::<NewTable>().is_some()
+        && job.details.get::<LoadFiles>().is_some()
+        && job.details.sums::<WrittenFiles>().count == 0
+}
+
+/// Names the columns of a new table whose types are guesses.
+fn guessed_types(job: &JobView) -> Option<Remark> {
+    let table: NewTable = job.details.get()?;
+    if table.columns == 0 || lacks_first_rows(job) {
+        return None;
     }
 
-    let mut columns: Vec<String> = details
+    let mut columns: Vec<String> = job
+        .details
         .all::<NewColumn>()
         .map(|column| column.definition)
         .collect();
     let more = table.columns.saturating_sub(columns.len() as u64);
     columns.extend((more > 0).then(|| format!("and {more} more")));
-    let advice = "types of text files are guesses, and later loads must fit them; for another \
-        type, create the table with: select * replace (cast(COLUMN as double) as COLUMN)";
-    vec![
-        Remark::new(
-            "new-table",
-            format!("the new table has: {}", columns.join(", ")),
-        ),
-        Remark::new("guessed-types", advice),
-    ]
+    let text = format!(
+        "the new table has these guessed types, which later rows must fit: {}; for another type, \
+         create it with: select * replace (cast(COLUMN as double) as COLUMN)",
+        columns.join(", ")
+    );
+    Some(Remark::new("guessed-types", text))
 }
 
 fn result_remarks(job: &JobView) -> Vec<Remark> {
@@ -292,11 +271,6 @@ pub fn undeleted_files(
 /// Says how the inputs and the output of a job that has succeeded overlap.
 pub fn overlap_remarks(details: &Details) -> Vec<Remark> {
     let mut remarks = Vec::new();
-    if let Some(SkippedOutput { input, files }) = details.get() {
-        let files = counted(files, "file");
-        let text = format!("the output is inside the input {input}: skipped {files} of the output");
-        remarks.push(Remark::new("skipped-output", text));
-    }
     if let Some(ReplacedInputs { input }) = details.get() {
         let text = format!("the job has replaced its own inputs: {input} names its output");
         remarks.push(Remark::new("replaced-inputs", text));
@@ -334,13 +308,6 @@ pub fn dropped_results(count: u64) -> Remark {
              of inputs that are not named"
         ),
     )
-}
-
-/// Says what `--only-new` has found. Every load has this line, so it is no remark.
-pub fn load_files(job: &JobView) -> Option<String> {
-    job.details
-        .get()
-        .map(|LoadFiles { new, loaded }| new_files(new, loaded))
 }
 
 /// Says so if the job lacks some of the user's counters. It is shown with the counters, because

@@ -25,6 +25,7 @@ use crate::format::{self, quoted};
 use crate::progress::{Position, Progress, Round, Tasks};
 use crate::quantity::{ByteSize, TimeSpan};
 use crate::reasons::{self, Kills, Replan};
+use crate::receipts::{self, Receipt};
 use crate::remarks::{self, InputRemark};
 use crate::schedule::Origin;
 use crate::stages::{self, Stage};
@@ -45,6 +46,8 @@ pub struct Job<'a> {
     passed_over: Vec<InputRemark>,
     /// All that the user should know.
     pub remarks: Vec<Remark>,
+    /// What it has loaded, committed and logged.
+    pub receipts: Vec<Receipt>,
     /// Its discarded plans.
     pub replans: Vec<Replan>,
     /// Its killed attempts, by reason.
@@ -210,6 +213,7 @@ impl<'a> Job<'a> {
             failure,
             remarks: remarks::all(view, &passed_over),
             passed_over,
+            receipts: receipts::all(view),
             replans: reasons::replans(view),
             kills: reasons::kills(view),
             counters_dropped: details::dropped_counters(view).is_some(),
@@ -336,7 +340,9 @@ impl<'a> Job<'a> {
                 .iter()
                 .map(|plan| ("replanned", plan.text.clone())),
         );
-        lines.extend(details::load_files(job).map(|files| ("table", files)));
+        for receipt in &self.receipts {
+            lines.push((receipt.kind, receipt.text.clone()));
+        }
         if let Some(vacuumed) = job.details.get() {
             lines.push(("vacuum", crate::vacuum::summary(&vacuumed)));
         }

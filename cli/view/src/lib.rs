@@ -30,6 +30,7 @@ pub mod progress;
 pub mod quantity;
 pub mod query;
 pub mod reasons;
+pub mod receipts;
 pub mod remarks;
 pub mod restore;
 pub mod result;

@@ -67,11 +67,11 @@ struct RecordPosition {
 pub fn all(job: &JobView, passed_over: &[InputRemark]) -> Vec<Remark> {
     passed_over
         .iter()
+        .filter(|remark| !remark.is_routine())
         .map(|remark| Remark::new(remark.word(), remark.text()))
         .chain(details::remarks(job))
         .chain(crate::commands::remarks(job))
         .chain(crate::commits::remarks(job))
-        .chain(crate::restore::remarks(job))
         .chain(crate::slow_joins::remarks(job))
         .chain(crate::vacuum::remarks(&job.details))
         .collect()
@@ -194,6 +194,12 @@ fn line_of(path: &str, offset: u64, until: Instant) -> Option<u64> {
 }
 
 impl InputRemark {
+    /// Returns true if nobody would want the job to do anything else. Only JSON lists it then.
+    fn is_routine(&self) -> bool {
+        let repeated_header = Kind::Reason(PassedOver::RepeatedHeader);
+        matches!(self, Self::Records(records) if records.kind == repeated_header)
+    }
+
     fn word(&self) -> &'static str {
         match self {
             Self::Records(records) => records.fields().reason,

@@ -4,8 +4,6 @@ use vivat_shared::details::{PlannedRestore, Restored};
 use vivat_shared::shown::thousands;
 use vivat_shared::view::{JobState, JobView};
 
-use crate::commits::undo;
-use crate::details::Remark;
 use crate::quantity::counted;
 
 /// Returns `None` unless the job is a restore that has succeeded.
@@ -77,16 +75,4 @@ pub fn describe(restored: &Restored) -> String {
         clauses.push("files that were loaded since still count as loaded".to_owned());
     }
     clauses.join("; ")
-}
-
-/// Says what the job has changed, and how to undo that. It is printed also under `--quiet`.
-pub fn remarks(job: &JobView) -> Vec<Remark> {
-    let Some(restored) = report(job).filter(|restored| !restored.dry_run) else {
-        return Vec::new();
-    };
-    let mut remarks = vec![Remark::new("table-commit", describe(&restored))];
-    if restored.changes_table {
-        remarks.push(undo(job, restored.previous_version));
-    }
-    remarks
 }

@@ -44,28 +44,6 @@ pub(crate) fn remarks(details: &Details) -> Vec<Remark> {
         return remarks;
     };
 
-    if vacuumed.uncommitted_files > 0 {
-        let files = counted(vacuumed.uncommitted_files, "data file");
-        let text = format!(
-            "kept {files} that no version names: such files stay for at least seven days, because \
-             a running job may yet commit them"
-        );
-        remarks.push(Remark::new("uncommitted-files", text));
-    }
-    if let Some(version) = vacuumed.restored_version {
-        let text = format!(
-            "kept the files of version {version} for a restore that is running or was killed; \
-             that ends with the table's next version, or after seven days"
-        );
-        remarks.push(Remark::new("unfinished-restore", text));
-    }
-    if let Some(version) = vacuumed.added_version {
-        let text = format!(
-            "added the empty version {version}, so that the log no longer shows what the version \
-             before it has removed"
-        );
-        remarks.push(Remark::new("table-commit", text));
-    }
     let named = vacuumed.first_files.len() as u64;
     if vacuumed.dry_run && named < vacuumed.files {
         remarks.push(Remark::new(

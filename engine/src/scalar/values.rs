@@ -463,6 +463,8 @@ impl OtherValues {
             .next()
             .map_or("", String::as_str);
         let value = notation.plain(example);
+        // `5%` is read as 5, but may be meant as 0.05.
+        let has_other_reading = unit == "%" || self.ambiguous.is_some() && fitting.len() > 1;
         TextColumn::Readable {
             notation,
             column_type,
@@ -471,7 +473,8 @@ impl OtherValues {
                 Topic::ReadAs,
                 name,
                 [example, value.as_deref().unwrap_or("null")],
-            ),
+            )
+            .with_other_reading(has_other_reading),
             missing_word,
         }
     }

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import os
 import re
-import warnings
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Callable
 
-from vivat._client.command import user_depth
 from vivat._client.outputs import files_of
 from vivat._client.saved import Saved
 from vivat._client.secret_names import merged, only_secrets
 from vivat._records.schemas import has_schema
 from vivat._records.texts import csv_lines
-from vivat.errors import NotFound, Remark, VivatError, usage
+from vivat.errors import NotFound, VivatError, usage
 from vivat.result import Result
 
 _UNKNOWN_COLUMN = re.compile(r"there is no column `(?:\w+\.)?([^`]+)`")
@@ -130,8 +128,7 @@ def queried(
             row = dict.fromkeys(columns[name] or ["value"])
             Path(file).write_bytes(next(csv_lines([row], None)))
         try:
-            job = run({**places, **headers})
-            break
+            return run({**places, **headers})
         except VivatError as error:
             missed = _UNKNOWN_COLUMN.search(error.message)
             lacking = [name for name in unknown if missed and missed[1] not in columns[name]]
@@ -140,11 +137,6 @@ def queried(
                     error.hint = f"without rows, all columns of {', '.join(columns)} are text"
                 raise
             columns[lacking[0]].append(missed[1])
-
-    for name in filter(columns.get, unknown):
-        text = f"{name} has no rows, so its columns were taken from the query: {columns[name]}"
-        warnings.warn(Remark(text, "no-rows"), stacklevel=user_depth())
-    return job
 
 
 def _columns_of(place: str) -> list[str]:

@@ -10,7 +10,6 @@ import hashlib
 import os
 import re
 import secrets
-import warnings
 from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -18,7 +17,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp
 from typing import TYPE_CHECKING, Any
 
-from vivat._client.command import cleaning_up, user_depth, words_of
+from vivat._client.command import cleaning_up, words_of
 from vivat._client.progress import Progress
 from vivat._client.result_inputs import queried
 from vivat._client.saved import Saved
@@ -27,7 +26,7 @@ from vivat._client.written import input_of
 from vivat._flows import early_checks
 from vivat.combining import with_options
 from vivat.counters import count
-from vivat.errors import Remark, VivatError
+from vivat.errors import VivatError
 from vivat.flow import Flow
 from vivat.job import NO_INPUT
 from vivat.result import Result
@@ -145,21 +144,15 @@ class _Query:
     def widen(self, options: Mapping[str, Any]) -> bool:
         """Replaces the rows of flows with copies in wide types. Returns true if one differs."""
         self._save_flows(options)
-        names = []
+        has_widened = False
         for name, table in self.tables.items():
             if _is_of_flow(table):
                 copying = self.cluster.table(table, **table._task_options).map_batches(_widened)
                 copy = self._saved(copying, options)
                 if "batches.widened" in copy.job.get("counters", {}):
                     self.tables[name] = copy
-                    names.append(name)
-        if names:
-            text = (
-                f"warning: the query has overflowed with the types of {', '.join(names)}, so it "
-                "runs again with 64 bits for narrow columns, and its result may have wider types"
-            )
-            warnings.warn(Remark(text, "widened-columns"), stacklevel=user_depth())
-        return bool(names)
+                    has_widened = True
+        return has_widened
 
     def _save_flows(self, options: Mapping[str, Any]) -> None:
         flows = {name: table for name, table in self.tables.items() if isinstance(table, Flow)}

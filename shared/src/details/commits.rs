@@ -35,40 +35,6 @@ impl Detail for TableCommit {
     const RULE: Rule = Rule::ONE;
 }
 
-/// A column of the query that the table lacks, under `--add-columns`.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct ExtraColumn {
-    /// Its name.
-    #[prost(string, tag = "1")]
-    pub name: String,
-}
-
-impl Detail for ExtraColumn {
-    const KIND: &'static str = "extra-columns";
-    const RULE: Rule = Rule::list(32);
-
-    fn key(&self) -> String {
-        self.name.clone()
-    }
-}
-
-/// A column of the query that the table lacks, and that only `--delete-where` reads.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct UnstoredColumn {
-    /// Its name.
-    #[prost(string, tag = "1")]
-    pub name: String,
-}
-
-impl Detail for UnstoredColumn {
-    const KIND: &'static str = "unstored-columns";
-    const RULE: Rule = Rule::list(32);
-
-    fn key(&self) -> String {
-        self.name.clone()
-    }
-}
-
 /// A column or a nested field that a commit has added to its table.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct AddedColumn {

@@ -296,10 +296,10 @@ impl Detail for WrittenFiles {
     const RULE: Rule = Rule::SUM;
 }
 
-/// The job creates a table, and has guessed some of its types.
+/// The job creates a table from files that state no types.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct NewTable {
-    /// How many columns it has.
+    /// How many of its columns have guessed types.
     #[prost(uint64, tag = "1")]
     pub columns: u64,
 }
@@ -309,7 +309,7 @@ impl Detail for NewTable {
     const RULE: Rule = Rule::ONE;
 }
 
-/// One of the first columns of a [`NewTable`].
+/// One of the first columns of a [`NewTable`] whose types are guesses.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct NewColumn {
     /// From 0.

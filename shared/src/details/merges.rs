@@ -165,16 +165,3 @@ impl Detail for TextOrder {
     const KIND: &'static str = "orders-of-texts";
     const RULE: Rule = Rule::ONE;
 }
-
-/// The lines of JSON that are `null`, and that a query has passed over.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct NullLines {
-    /// How many.
-    #[prost(uint64, tag = "1")]
-    pub count: u64,
-}
-
-impl Detail for NullLines {
-    const KIND: &'static str = "null-lines";
-    const RULE: Rule = Rule::SUM;
-}

@@ -19,7 +19,6 @@ use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::Result;
-use vivat_shared::details::UnstoredColumn;
 use vivat_shared::query::{DELETE_WHERE, MERGE_ON};
 use vivat_shared::shown::{shown, thousands};
 use vivat_shared::table_output::MergeOptions;
@@ -40,8 +39,6 @@ pub(crate) struct Merge {
     pub(crate) keys: KeyColumns,
     /// `None` if the job creates the table.
     pub(crate) old: Option<OldFiles>,
-    /// The columns of the query that only `--delete-where` needs.
-    pub(crate) unstored: Vec<UnstoredColumn>,
     layout: TableLayout,
     delete_where: Option<DeleteWhere>,
 }
@@ -87,25 +84,22 @@ impl Merge {
             });
         }
 
-        let mut unstored = Vec::new();
         if !output.adds_columns {
             for extra in &columns.fields()[layout.schema.fields().len()..] {
-                let name = extra.name().clone();
+                let name = extra.name();
                 let is_operand = delete_where
                     .as_ref()
-                    .is_some_and(|deletes| deletes.operands.index_of(&name).is_ok());
+                    .is_some_and(|deletes| deletes.operands.index_of(name).is_ok());
                 // Later merges compare their changes with the stored value of `--newest-by`.
-                if !is_operand || keys.compared().index_of(&name).is_ok() {
-                    return Err(Unwritable(unknown(&name)).into());
+                if !is_operand || keys.compared().index_of(name).is_ok() {
+                    return Err(Unwritable(unknown(name)).into());
                 }
-                unstored.push(UnstoredColumn { name });
             }
         }
 
         Ok(Some(Self {
             keys,
             old: OldFiles::for_merge(script, plan_inputs, join_condition(options))?,
-            unstored,
             layout: layout.clone(),
             delete_where,
         }))

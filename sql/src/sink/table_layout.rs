@@ -9,7 +9,7 @@ use datafusion::common::Result;
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 use vivat_engine::folders;
 use vivat_engine::table_files::TableDefinition;
-use vivat_shared::details::{Detail, Details, ExtraColumn, NewColumn, NewTable};
+use vivat_shared::details::{Detail, Details, NewColumn, NewTable};
 use vivat_shared::shown::shown;
 use vivat_shared::table_output::TableOutput;
 use xxhash_rust::xxh3::xxh3_64;
@@ -335,31 +335,25 @@ impl TableLayout {
         }
     }
 
-    /// Names the columns that the table gets, and with `is_guessed` the first columns with their
-    /// types.
-    pub(crate) fn details(&self, is_guessed: bool) -> Details {
-        let fields = self.schema.fields();
+    /// Names the first of the columns at these positions, with their types in a new Delta table.
+    pub(crate) fn guessed_types(&self, positions: &[usize]) -> Details {
         let mut details = Details::default();
-        if self.adds_columns {
-            details.extend(
-                extra_columns(&self.offered, &self.schema).map(|field| ExtraColumn {
-                    name: field.name().clone(),
-                }),
-            );
+        if self.definition.is_none() {
+            return details;
         }
-
-        if is_guessed && self.definition.is_some() {
-            details.add(&NewTable {
-                columns: fields.len() as u64,
+        details.add(&NewTable {
+            columns: positions.len() as u64,
+        });
+        let fields = positions
+            .iter()
+            .filter_map(|position| self.schema.fields().get(*position));
+        for (position, field) in (0..NewColumn::RULE.keys_max.into()).zip(fields) {
+            let mut definition = format!("{} {}", field.name(), sql_name(field.data_type()));
+            vivat_shared::shown::shorten(&mut definition, DEFINITION_BYTES_MAX);
+            details.add(&NewColumn {
+                position,
+                definition,
             });
-            for (position, field) in (0..NewColumn::RULE.keys_max.into()).zip(fields) {
-                let mut definition = format!("{} {}", field.name(), sql_name(field.data_type()));
-                vivat_shared::shown::shorten(&mut definition, DEFINITION_BYTES_MAX);
-                details.add(&NewColumn {
-                    position,
-                    definition,
-                });
-            }
         }
         details
     }

@@ -141,6 +141,17 @@ impl InspectedInput {
         self.found.apply(&self.overrides, self.format);
     }
 
+    /// Returns true if neither the files nor the query's `types` state the type of a column.
+    pub(crate) fn has_guessed_type(&self, name: &str) -> bool {
+        let is_guessed = if self.found.schema.field_with_name(name).is_ok() {
+            self.is_text()
+        } else {
+            self.has_folder(name)
+        };
+        let mut declared = self.overrides.declared_names();
+        is_guessed && !declared.any(|declared| declared.eq_ignore_ascii_case(name))
+    }
+
     /// Returns `None` if the files state the type. `planned` is the type in the query's plan.
     pub(crate) fn guess(&self, path: &[String], planned: &DataType) -> Option<Guess> {
         if let Some(form) = self.form_of_folders(path) {

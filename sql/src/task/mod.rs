@@ -2,6 +2,7 @@
 
 mod batches;
 mod doubts;
+mod guessed_columns;
 mod load;
 pub(crate) mod local;
 mod long_lists;

@@ -10,6 +10,7 @@ use vivat_shared::table_output::Operation;
 use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::doubts::{Doubts, is_wrong_name};
+use super::guessed_columns::guessed_columns;
 use super::load::{LoadPlan, try_logical};
 use super::stored_plan::StoredPlan;
 use super::survey::{Surveyor, Unplanned};
@@ -87,6 +88,7 @@ pub(super) fn plan(
         doubts: Doubts::new(task.reasons, &tables),
         as_written: AsWritten::new(script, wanted.rewritten.clone(), task.setting.cancel),
         has_lists_as_texts: false,
+        guessed_columns: Vec::new(),
         script,
         task,
         runtime,
@@ -155,6 +157,8 @@ struct Planner<'p> {
     as_written: AsWritten<'p>,
     /// A condition matches texts with a list whose guessed type is another one.
     has_lists_as_texts: bool,
+    /// The positions of the query's columns whose types are guesses, if it creates a table.
+    guessed_columns: Vec<usize>,
     rewritten: Option<RewrittenTable>,
 }
 
@@ -290,6 +294,9 @@ impl Planner<'_> {
             let next = self.as_written.apply(&logical, table, &mut self.tables)?;
             if next != Next::GoOn {
                 return Ok(next);
+            }
+            if table.is_none() {
+                self.guessed_columns = guessed_columns(query, &self.tables);
             }
         }
 
@@ -491,7 +498,8 @@ impl Planner<'_> {
             observed.count(&[(MAP_INPUT_BYTES.to_owned(), old.read_bytes())].into());
         }
         let details = &mut observed.details;
-        details.extend(self.script.text_values.uses().remarks);
+        let remarks = self.script.text_values.uses().remarks;
+        details.extend(remarks.into_iter().filter(TableRemark::is_doubt));
         details.merge(&self.as_written.details());
         // The optimizer has computed the constants.
         details.extend(stages.suspects.remarks());
@@ -503,20 +511,21 @@ impl Planner<'_> {
             details.add(&TableRemark::new(Topic::FirstRecords, "", ["", ""]));
         }
 
-        if let Some(stages) = &stages.merge {
-            details.extend(stages.merge.unstored.iter().cloned());
-        } else if let Some(table) = &stages.table {
+        if stages.merge.is_none()
+            && let Some(table) = &stages.table
+        {
             details.extend(table.absent_columns().map(|field| AbsentColumn {
                 name: field.name().clone(),
             }));
         }
-        if let Some(table) = &stages.table {
-            let is_guessed = plan_inputs.target.definition.is_none()
-                && self
-                    .tables
-                    .iter()
-                    .any(|table| table.is_text() && table.bytes() > 0);
-            details.merge(&table.details(is_guessed));
+        if let Some(table) = &stages.table
+            && plan_inputs.target.definition.is_none()
+            && self
+                .tables
+                .iter()
+                .any(|table| table.is_text() && table.bytes() > 0)
+        {
+            details.merge(&table.guessed_types(&self.guessed_columns));
         }
 
         let digest = stages.digest();

@@ -83,8 +83,22 @@ fn use_by_value_gives_the_answer_of_the_clean_table() {
         assert_eq!(remarks(&files), "");
         for name in one_in_turn(["us", "de"], turn) {
             files.gives(&over(name), &expected);
-            assert!(remarks(&files).contains("was read by value"), "{query}");
         }
+    }
+}
+
+#[test]
+fn only_values_with_another_reading_get_a_remark() {
+    for (values, has_remark) in [
+        ("$5\n$7.50", false),
+        ("\"$1,234\"\n$7.50", false),
+        ("\"$1,234\"\n$7", true),
+        ("5%\n7%", true),
+    ] {
+        let files = Files::new(&[("t.csv", &format!("n\n{values}\n"))]);
+        files.answer(ONE_TASK, "select sum(n) from 't.csv'");
+        let remarks = remarks(&files);
+        assert_eq!(remarks.contains("read by value"), has_remark, "{values}");
     }
 }
 
@@ -106,7 +120,6 @@ fn other_uses_get_the_text() {
             &format!("select {selected} x from 'us.csv'"),
             &format!("x|{expected}"),
         );
-        assert!(!remarks(&files).contains("by value"), "{selected}");
     }
     files.gives(
         "select day from 'de.csv' where day > '1.2.2024'",
@@ -137,7 +150,6 @@ fn sorted_list_has_the_texts_in_the_order_of_their_values() {
     ] {
         let query = format!("select {joined} x from 't.csv' group by g order by g");
         files.gives(&query, &format!("x|{expected}"));
-        assert!(remarks(&files).contains("by value"), "{query}");
     }
 }
 

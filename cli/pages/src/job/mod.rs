@@ -271,7 +271,8 @@ fn progress(facts: &Facts, shown: &Job<'_>) -> Html {
             @for kills in &shown.kills { dt { "Killed" } dd { (kills.text) } }
             @for plan in &shown.replans { dt { "Replanned" } dd { (plan.text) } }
             @if let Some(time) = format::cpu_time(job) { dt { "Processor time" } dd { (time) } }
-            @if let Some(files) = details::load_files(job) { dt { "Table" } dd { (files) } }
+            @if !shown.receipts.is_empty() { dt { "Summary" } }
+            @for receipt in &shown.receipts { dd { (receipt.text) } }
             @for status in &shown.statuses {
                 dt { (tasks::link(facts, &shown.stages, status.attempt)) " on " (status.worker) }
                 dd { (text(status.status)) }

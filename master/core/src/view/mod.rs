@@ -135,7 +135,11 @@ fn failure(job: &Job) -> Option<JobFailure> {
 }
 
 /// Counts the blocks of a job's result that lack copies, unless the result is about to be fetched.
+/// Whoever runs a cluster of one worker expects no second copy.
 fn short_blocks(state: &State, job: &Job) -> u32 {
+    if state.workers().nth(1).is_none() {
+        return 0;
+    }
     state
         .result_dataset(job)
         .filter(|result| result.lifetime == crate::state::Lifetime::Permanent)

@@ -7,7 +7,7 @@ mod shapes;
 use vivat_engine::json_object::{self, NoObject};
 use vivat_engine::{EngineError, FileSplit};
 use vivat_shared::attempt::Counters;
-use vivat_shared::details::{NullLines, Observations};
+use vivat_shared::details::Observations;
 use vivat_shared::passed_over::PassedOver;
 
 use self::builders::Objects;
@@ -37,13 +37,12 @@ pub(super) fn read(
 }
 
 /// Passes each record to `each`, with its offset. The last one of a file may be incomplete, because
-/// it is still being written: that is counted. So are the lines that are `null`, if they may be.
+/// it is still being written: that is counted.
 fn each_object(
     split: &FileSplit,
     mut each: impl FnMut(&str, u64) -> Result<Result<(), EngineError>, NoObject>,
 ) -> Result<Observations, EngineError> {
     let mut cut: Option<(u64, u64, u64, String)> = None;
-    let mut null_lines = 0;
     split.lines(&mut |record, number| {
         if let Some((offset, _, number, detail)) = cut.take() {
             return Err(split.bad_line(offset, number, detail));
@@ -53,7 +52,6 @@ fn each_object(
             if !split.reading.skips_bad {
                 return Err(split.bad_line(offset, number, NULL_LINE.to_owned()));
             }
-            null_lines += 1;
             return Ok(());
         }
         json_object::of_line(record.bytes)
@@ -68,16 +66,12 @@ fn each_object(
             })
     })?;
 
-    let mut observed: Observations = match cut {
-        None => Observations::default(),
+    match cut {
+        None => Ok(Observations::default()),
         // In a compressed file, offsets go beyond its size.
         Some((_, end, ..)) if end >= split.whole.file.bytes => {
-            Counters::from([(PassedOver::CutOff.counter().to_owned(), 1)]).into()
+            Ok(Counters::from([(PassedOver::CutOff.counter().to_owned(), 1)]).into())
         }
-        Some((offset, _, number, detail)) => return Err(split.bad_line(offset, number, detail)),
-    };
-    if null_lines > 0 {
-        observed.details.add(&NullLines { count: null_lines });
+        Some((offset, _, number, detail)) => Err(split.bad_line(offset, number, detail)),
     }
-    Ok(observed)
 }
