@@ -170,8 +170,7 @@ impl App {
             if !self.print.is_json() {
                 let stale = vivat_view::commits::stale_ledger(job);
                 let of_source = vivat_view::details::source_warnings(job);
-                let of_keys = vivat_view::commits::key_warnings(job);
-                for warning in stale.into_iter().chain(of_source).chain(of_keys) {
+                for warning in stale.into_iter().chain(of_source) {
                     note(&warning.text);
                 }
                 if let Some(receipt) = vivat_view::receipts::removal(job) {

@@ -40,6 +40,11 @@ Spelling = Callable[[int], Spelled]
 # The ways to write the value with the number n, for each kind of value.
 VALUES: dict[str, list[Spelling]] = {
     "integers": [lambda n: number(f"{n + 7}"), lambda n: number(f"{n + 7}.0")],
+    "padded integers": [
+        lambda n: number(f"{n + 7}"),
+        lambda n: Spelled(f"{n + 7:04}", Decimal(n + 7)),
+        lambda n: Spelled(f"+{n + 7}", Decimal(n + 7)),
+    ],
     "decimals": [
         lambda n: number(f"{Decimal(n + 1) / 4 + 250}"),
         lambda n: number(f"{Decimal(n + 1) / 4 + 250:.2f}"),
@@ -79,6 +84,9 @@ VERSIONS: dict[str, Callable[[int], list[Spelled]]] = {
     "counter": lambda n: [number(f"{n + 95}")],
     "seconds": lambda n: [number(f"{n + 95}.5")],
     "strings of digits": lambda n: [Spelled(f"{n + 9_995}", n)],
+    "strings of seconds": lambda n: [Spelled(f"{n + 95}.5", n)],
+    "positions of a log": lambda n: [Spelled(f"0/{n + 0xFFFB:X}", n)],
+    "releases": lambda n: [Spelled(f"1.2.{n + 5}", n)],
     "timestamps": lambda n: [time(n, "%F %T")],
     "offsets": lambda n: [time(n, "%FT%T+14:00", 14) if n % 2 else time(n, "%FT%T-12:00", -12)],
     "month first": lambda n: written_date(n, "{m}/{d}/{y}"),
@@ -112,6 +120,11 @@ EXTRAS = [
     "subquery",
     "materialized",
     "all fields",
+    "later spellings",
+    "zip codes",
+    "absent field",
+    "file of deletes",
+    "same line again",
 ]
 INGREDIENTS = {
     "key": list(VALUES),
@@ -131,6 +144,10 @@ class Change(NamedTuple):
     note: Spelled | None
     extra: str | None = None
     has_nan: bool = False
+    # The query leaves the type of this column to a guess.
+    zip: Spelled | None = None
+    # Its file leaves the field `note` out.
+    omits_note: bool = False
 
 
 class Feed(NamedTuple):
@@ -170,26 +187,38 @@ def draw(seed: int) -> Feed:
     lines = iter(range(100))
 
     def change(*, may_delete: bool, is_early: bool) -> Change:
-        line, key = next(lines), random.choice(keys)(random.randrange(KEYS))
+        line, spellings = next(lines), keys
+        if "later spellings" in extras:
+            spellings = VALUES[chosen["key"]][: 1 if is_early else None]
+        key = random.choice(spellings)(random.randrange(KEYS))
         if may_delete and random.random() < 0.3:
             return Change(line, key, True, None)
         # In a snapshot, `note` has no value yet.
         has_note = may_delete or "snapshot" not in extras
         note = random.choice(notes)(random.randrange(KEYS)) if has_note else None
         extra = f"N-{line}" if "new column" in extras and not is_early else None
-        return Change(line, key, False, note, extra)
+        zips = VALUES["padded integers"][: 1 if is_early else None]
+        code = random.choice(zips)(line) if "zip codes" in extras else None
+        return Change(line, key, False, note, extra, zip=code)
 
+    early_files = random.randint(1, 2)
     first_rows = {}
     if chosen["start"] == "table of texts":
         rows = [change(may_delete=False, is_early=True) for _ in range(KEYS)]
         first_rows = {row.key.text: row for row in rows}
     files = [
         [
-            change(may_delete=file > 0 or "snapshot" not in extras, is_early=file < 2)
+            change(may_delete=file > 0 or "snapshot" not in extras, is_early=file < early_files)
             for _ in range(random.randint(1, 6))
         ]
         for file in range(random.randint(2, 4))
     ]
+    if "file of deletes" in extras:
+        gone = [change(may_delete=False, is_early=False) for _ in range(2)]
+        files.append([Change(one.line, one.key, True, None, omits_note=True) for one in gone])
+    if "absent field" in extras:
+        file = random.choice(files[1:])
+        file[:] = [one._replace(omits_note=True) for one in file]
     if "large file" in extras:
         spell, line = keys[0], next(lines)
         filler = [Change(line, spell(n + 20), False, notes[0](n % 5)) for n in range(FILLER_ROWS)]
@@ -220,6 +249,7 @@ def fields(feed: Feed, change: Change) -> dict[str, Spelled | None]:
         "old": change.key if change.deletes else None,
         "k": change.key if is_plain or not change.deletes else None,
         "note": change.note,
+        **({"zip": change.zip} if "zip codes" in feed.extras else {}),
         "extra": Spelled(change.extra, None) if change.extra else None,
         **dict(zip(feed.version_names(), versions)),
     }
@@ -236,7 +266,7 @@ def as_json(value: Any) -> str:
 def envelope(flat: dict[str, Spelled | None]) -> dict[str, Any]:
     """Nests the fields as Debezium does."""
     old = flat.pop("old")
-    after = {name: flat.pop(name) for name in ("k", "note", "extra") if name in flat}
+    after = {name: flat.pop(name) for name in ("k", "note", "zip", "extra") if name in flat}
     return {
         "before": {"k": old, "note": None} if old else None,
         "after": after if after["k"] else None,
@@ -251,6 +281,9 @@ def file_text(feed: Feed, changes: list[Change], *, has_extra: bool) -> str:
     if not has_extra:
         for record in records:
             del record["extra"]
+    if all(change.omits_note for change in changes):
+        for record in records:
+            del record["note"]
     if feed.chosen["layout"] == "csv":
         rows = [[field.text if field else "" for field in record.values()] for record in records]
         return "".join(",".join(row) + "\n" for row in [list(records[0]), *rows])
@@ -280,6 +313,7 @@ def query(feed: Feed, *, has_extra: bool, key_is_text: bool, parses_dates: bool)
         items = [f"after.* replace ({key} as k, {note} as note)"]
     else:
         items = [f"{key} as k", f"{note} as note", *[f"{after}extra as extra"] * has_extra]
+        items += [f"{after}zip as zip"] * ("zip codes" in feed.extras)
     for name in feed.version_names():
         version = f"{source}{name}"
         if parses_dates:

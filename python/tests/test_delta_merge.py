@@ -152,7 +152,8 @@ def test_absent_column_erases_nothing_but_deletes_need_only_their_key() -> None:
     ("words", "message"),
     [
         (["from (values (7, 1), (1, 1), (7, 2)) v(id, v)"], "several rows with id = 7"),
-        slow(["from (values ('7', 1), ('07', 2)) v(id, v)"], "several rows with id = 7"),
+        slow(["from (values ('7', 1), ('7.0', 2)) v(id, v)"], "several rows with id = 7"),
+        slow(["from (values ('07', 2)) v(id, v)"], "has the value `07`"),
         (["select null as id, 5 as v"], "`id` is null in the row with id = null, v = 5"),
         slow(["select 1 as id, null as v", "--newest-by=v"], "`v` is null"),
         (["select 1.5 as id, 1 as v", "--delete-where=true"], "1.5"),

@@ -6,6 +6,7 @@ of the replay. VIVAT_SEEDS and VIVAT_FIRST_SEED choose the seeds, and `pytest -s
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 from collections import Counter
@@ -27,17 +28,17 @@ from seeds import search_runs
 from vivat._client.command import binary
 
 # These have found faults.
-GATE_SEEDS = [129, 275, 365, 700110]
+GATE_SEEDS = [6031, 6039, 6057, 6086, 6310]
 # Together they have every ingredient.
-COVERING_SEEDS = [*GATE_SEEDS, 1, 3, 5, 7, 14, 38, 81, 106, 121, 188, 327]
+COVERING_SEEDS = [*GATE_SEEDS, 2, 3, 8, 17, 24, 30, 36, 109, 320]
 REFUSALS_MAX = 5
 SHRINKING_TRIES_MAX = 60
-REMARKS = ["joined-keys", "text-key", "text-order"]
 # A long run must meet each of these.
 OUTCOMES = [
     "key has a guessed type",
     "key is text",
-    *(f"remark: {code}" for code in REMARKS),
+    "advice: add the field",
+    "advice: change the type",
     "advice: correct the input",
     "advice: load anew",
     "advice: parse dates",
@@ -54,17 +55,12 @@ class Fault(Exception):
         self.kind = kind
 
 
-def replay(
-    rows: Rows,
-    changes: list[Change],
-    key_of: Callable[[Change], object],
-    age_of: Callable[[Change], Any],
-) -> Rows:
-    """Applies the changes of one run. A delete holds off older changes only within that run."""
-    rows = dict(rows)
+def replay(changes: list[Change], key_of: Callable[[Change], object]) -> Rows:
+    """Returns the newest change of each key, unless that deletes it."""
+    rows: Rows = {}
     for change in changes:
         known = rows.get(key_of(change))
-        if known is None or age_of(change) >= age_of(known):
+        if known is None or change.line >= known.line:
             rows[key_of(change)] = change
     return {key: row for key, row in rows.items() if not row.deletes}
 
@@ -80,6 +76,13 @@ def comparable(value: object, data_type: pa.DataType) -> object:
     return Decimal(value) if isinstance(value, int) else value
 
 
+def code_of(text: str) -> str:
+    """Returns what tells two keys apart, even if they are equal as numbers."""
+    if re.fullmatch(r"[-+\d.e]+", text) and not re.match(r"\d{4}-", text):
+        return text.removesuffix(".0").replace("e3", "000")
+    return ""
+
+
 class Mirror:
     """Loads a feed into a table, as a user would who reads the messages."""
 
@@ -90,7 +93,7 @@ class Mirror:
         self.lines: list[str] = []
         self.files: list[list[Change]] = []
         self.loaded = 0
-        self.rows: Rows = {feed.stored_key(row): row for row in feed.first_rows}
+        self.first_rows = feed.first_rows
         self.flags: list[str] = []
         self.key_is_text = False
         self.parses_dates = False
@@ -104,6 +107,8 @@ class Mirror:
             "k": [feed.stored_key(row) for row in rows],
             "note": pa.array([row.note and row.note.text for row in rows], pa.string()),
         }
+        if "zip codes" in feed.extras:
+            columns["zip"] = pa.array([row.zip and int(row.zip.text) for row in rows], pa.int64())
         for position, name in enumerate(feed.version_names()):
             versions = [feed.versions(row)[position] for row in rows]
             columns[name] = [float(one.text) if one.is_bare else one.text for one in versions]
@@ -112,7 +117,23 @@ class Mirror:
     def has_extra(self) -> bool:
         return any(change.extra for file in self.files for change in file)
 
+    def table(self) -> pa.Table | None:
+        if not (self.folder / "lake/_delta_log/00000000000000000000.json").exists():
+            return None
+        query = QueryBuilder().register("t", DeltaTable(self.folder / "lake"))
+        return pa.table(query.execute("select * from t").read_all())
+
+    def version(self) -> list[Path]:
+        return sorted(self.folder.glob("lake/_delta_log/*.json"))
+
+    def add_field(self, number: int) -> None:
+        self.files[number] = [one._replace(omits_note=False) for one in self.files[number]]
+
     def write_files(self) -> None:
+        # The first rows must show all fields.
+        if all(one.deletes for file in self.files[: self.loaded] for one in file):
+            for number in range(len(self.files)):
+                self.add_field(number)
         suffix = "csv" if self.feed.chosen["layout"] == "csv" else "json"
         for number in range(self.loaded, len(self.files)):
             text = feeds.file_text(self.feed, self.files[number], has_extra=self.has_extra())
@@ -122,7 +143,7 @@ class Mirror:
     def vivat(self, *words: str) -> tuple[int, str]:
         self.lines.append(f"vivat sql {words}")
         ended = subprocess.run(
-            [binary(), "sql", *words, *INTO_LAKE, "--merge-on=k", "-o=json"],
+            [binary(), "sql", *words, *INTO_LAKE, "-o=json"],
             cwd=self.folder,
             capture_output=True,
             text=True,
@@ -144,9 +165,12 @@ class Mirror:
             flags += ["--table=feed=feed", "--only-new=feed", "--delete-where=op = 'D'"]
             flags += ["--add-columns"] * self.has_extra()
             flags += ["--split-size=4KiB"] * ("large file" in self.feed.extras)
-            code, said = self.vivat(query, *flags)
+            before = self.version()
+            code, said = self.vivat(query, "--merge-on=k", *flags)
             if code == 0:
                 return said
+            if self.version() != before:
+                raise Fault("a refusal has changed the table", said)
             self.counts[f"advice: {self.follow(said)}"] += 1
         raise Fault("the advice does not help", said)
 
@@ -162,36 +186,54 @@ class Mirror:
         if "strptime(v, " in message and self.feed.chosen["version"] in feeds.PATTERNS:
             self.parse_dates()
             return "parse dates"
-        if "column `k`" in message and "a key that becomes text needs a new table" in message:
+        if lacking := re.search(r"(\d{3})\.(\w+): .* `(after\.)?note`.* correct the file", message):
+            number = int(lacking[1])
+            if lacking[2] == "json" and all(one.deletes for one in self.files[number]):
+                raise Fault("a file of deletes is refused", message)
+            self.add_field(number)
+            return "add the field"
+        if "column `zip`" in message and "--overwrite --overwrite-schema" in message:
+            query = "select * replace (cast(zip as text) as zip) from 'lake'"
+            self.follow_with(query, "--overwrite", "--overwrite-schema")
+            return "change the type"
+        if re.search("(column|the key) `k`.* a new table", message):
             shutil.rmtree(self.folder / "lake")
-            self.rows, self.loaded, self.key_is_text = {}, 0, True
+            self.first_rows, self.loaded, self.key_is_text = [], 0, True
             return "load anew"
         raise Fault("a refusal has no advice to follow", message)
 
+    def follow_with(self, *words: str) -> None:
+        code, said = self.vivat(*words)
+        if code != 0:
+            raise Fault("the advice fails", said)
+
     def parse_dates(self) -> None:
         self.parses_dates = True
-        if (self.folder / "lake/_delta_log/00000000000000000000.json").exists():
+        if self.version():
             pattern = feeds.PATTERNS[self.feed.chosen["version"]]
-            code, said = self.vivat(f"select * replace (strptime(v, '{pattern}') as v) from 'lake'")
-            if code != 0:
-                raise Fault("the advice fails", said)
+            query = f"select * replace (strptime(v, '{pattern}') as v) from 'lake'"
+            self.follow_with(query, "--merge-on=k")
 
     def run(self, files: list[list[Change]]) -> None:
         self.files += files
+        self.counts["runs"] += 1
         said = self.load()
-        self.counts.update(f"remark: {code}" for code in REMARKS if f'"{code}"' in said)
-        changes = [change for file in self.files[self.loaded :] for change in file]
-        if not (self.folder / "lake/_delta_log/00000000000000000000.json").exists():
+        changes = [*self.first_rows, *(change for file in self.files for change in file)]
+        if (table := self.table()) is None:
             # Without a row, a load creates no table, and leaves its files for the next.
-            if replay({}, changes, self.feed.stored_key, lambda change: change.line):
+            if replay(changes, self.feed.stored_key):
                 raise Fault("there is no table", said)
             return
 
-        query = QueryBuilder().register("t", DeltaTable(self.folder / "lake"))
-        self.check(pa.table(query.execute("select * from t").read_all()), changes, said)
+        self.check(table, changes)
         self.loaded = len(self.files)
+        if "same line again" in self.feed.extras:
+            before = self.version()
+            said = self.load()
+            if self.version() != before:
+                raise Fault("the same line has changed the table", said)
 
-    def check(self, table: pa.Table, changes: list[Change], said: str) -> None:
+    def check(self, table: pa.Table, changes: list[Change]) -> None:
         key_type = table.schema.field("k").type
         is_text = "string" in str(key_type)
         self.counts["key is text" if is_text else "key has a guessed type"] += 1
@@ -203,37 +245,30 @@ class Mirror:
                 return comparable(change.key.text[:10], pa.date32())
             return comparable(change.key.value, key_type)
 
-        spellings = {(key_of(one), one.key.text) for one in [*self.rows.values(), *changes]}
+        # A table with a type makes one key of `7` and `7.0`, and of two ways to write a time.
+        spell = str if self.loaded == 0 else code_of
+        spellings = {(key_of(one), spell(one.key.text)) for one in changes}
         if len(spellings) > len({key for key, _ in spellings}):
-            if self.loaded == 0:
-                raise Fault("a guess has joined two keys", sorted(map(str, spellings))[:20])
-            if '"joined-keys"' not in said:
-                raise Fault("the table's type has joined two keys silently", said)
+            raise Fault("a type has joined two keys", sorted(map(str, spellings))[:20])
+        if not is_text and any(re.match(r"\+|0\d+$", one.key.text) for one in changes):
+            raise Fault("a type has changed a key", key_type)
 
-        self.rows = self.expected_rows(table, changes, key_of, said)
         wanted = Counter(
-            (key, row.note and row.note.text, row.extra) for key, row in self.rows.items()
+            (key, row.note and row.note.text, row.extra, row.zip and row.zip.text)
+            for key, row in replay(changes, key_of).items()
         )
         found = Counter(
-            (row["k"] if is_text else comparable(row["k"], key_type), row["note"], row.get("extra"))
+            (
+                row["k"] if is_text else comparable(row["k"], key_type),
+                row["note"],
+                row.get("extra"),
+                row.get("zip") and str(row["zip"]),
+            )
             for row in table.to_pylist()
         )
         if found != wanted:
             lacking, surplus = list(wanted - found)[:5], list(found - wanted)[:5]
             raise Fault("the rows differ", f"the table lacks {lacking}, and has {surplus}")
-
-    def expected_rows(
-        self, table: pa.Table, changes: list[Change], key_of: Callable[[Change], object], said: str
-    ) -> Rows:
-        newest = replay(self.rows, changes, key_of, lambda change: change.line)
-        has_texts = "string" in str(table.schema.field("v").type)
-        if self.feed.chosen["version"] != "strings of digits" or not has_texts:
-            return newest
-        # The manual promises the order of texts for these.
-        greatest = replay(self.rows, changes, key_of, lambda one: self.feed.versions(one)[0].text)
-        if greatest != newest and '"text-order"' not in said:
-            raise Fault("an older change has won silently", said)
-        return greatest
 
 
 def find_fault(feed: Feed, counts: Counter[str]) -> tuple[Fault, list[str]] | None:

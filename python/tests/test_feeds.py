@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+from base64 import b64encode
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from slow_cases import slow
 from vivat._client.command import binary
 
 LOAD = ["--table=feed=feed", "--only-new=feed"]
+PLACEHOLDER = "__debezium_unavailable_value"
 
 
 @pytest.fixture(autouse=True)
@@ -98,14 +100,129 @@ def test_spelling_beyond_the_sample_decides_the_type_of_a_key(last: str) -> None
     assert isinstance(column("k")[0], str) == (last == "7.50")
 
 
-def test_warnings_are_printed_under_quiet_and_only_if_something_may_be_wrong() -> None:
-    create(id=[7], v=["9999"])
-    merge = ["from 'c.csv'", "--merge-on=id", "--newest-by=v", "-q"]
-    Path("c.csv").write_text("id,v\n8,1\n")
-    assert write(*merge) == ""
-    Path("c.csv").write_text("id,v\n007,10000\n")
-    said = write(*merge)
-    assert "`007`" in said and "`9999` counts as newer than `10000`" in said
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("1.csv", "id,zip\n2,01067\n"),
+        ("1.json", '{"id": 2, "zip": "+1067"}\n'),
+        slow("zip=01067/1.csv", "id\n2\n"),
+        slow("1.csv", "id,zip\n" + "2,1067\n" * 2_000 + "2,01067.0\n"),
+    ],
+    ids=["csv", "json", "folder", "beyond the sample"],
+)
+def test_code_becomes_a_number_only_if_the_query_says_so(name: str, text: str) -> None:
+    create(id=[1], zip=[80331])
+    Path("feed", name).parent.mkdir(exist_ok=True)
+    Path("feed", name).write_text(text)
+    code = 1 if name == "1.csv" else 2
+    assert "column `zip` has the value" in write("from feed", *LOAD, "--append", code=code)
+    write(
+        "select distinct id, cast(cast(zip as double) as bigint) as zip from feed",
+        *LOAD,
+        "--append",
+    )
+    assert column("zip") == [1067, 80331]
+
+
+@pytest.mark.parametrize(
+    ("first", "later", "code"), [("42", "0042", 1), ("250.1", "250.10", 2), slow("1200", "12E2", 2)]
+)
+def test_key_in_another_spelling_replaces_a_row_only_if_its_type_is_named(
+    first: str, later: str, code: int
+) -> None:
+    Path("feed/1.csv").write_text(f"k,n\n{first},1\n")
+    write("from feed", *LOAD, "--merge-on=k")
+    Path("feed/2.csv").write_text(f"k,n\n{later},2\n")
+    assert f"`{later}`" in write("from feed", *LOAD, "--merge-on=k", code=code)
+    assert column("n") == [1]
+    write("from read(feed, types = {k: 'decimal(18, 1)'})", *LOAD, "--merge-on=k")
+    assert column("n") == [2]
+
+
+def test_whole_float_is_the_key_of_its_integer() -> None:
+    create(id=[7, 100_000], n=[1, 1])
+    Path("c.csv").write_text("id,n\n7.0,2\n1e+05,2\n")
+    write("from 'c.csv'", "--merge-on=id")
+    assert column("n") == [2, 2]
+
+
+@pytest.mark.parametrize("advice", ["types", slow("coalesce")])
+def test_file_of_json_without_a_field_erases_nothing_until_the_query_expects_that(
+    advice: str,
+) -> None:
+    flags = [*LOAD, "--merge-on=id", "--delete-where=op = 'D'"]
+    query = "select id, upper(name) as name, op from feed"
+    rows = [{"id": n, "name": "a", "op": "I"} for n in range(3)]
+    Path("feed/1.json").write_text("\n".join(map(json.dumps, rows)))
+    write(query, *flags)
+
+    # One file has only deletes, and the other has the field beyond its sample.
+    rows = [{"id": n, "op": "I"} for n in range(10, 1_200)]
+    Path("feed/2.json").write_text('{"id": 0, "op": "D"}\n')
+    Path("feed/3.json").write_text("\n".join(map(json.dumps, [*rows, {"id": 9, "name": None}])))
+    write(query, *flags)
+
+    Path("feed/4.json").write_text('{"id": 2, "op": "D"}\n')
+    Path("feed/5.json").write_text('{"id": 1, "op": "U"}\n')
+    assert "5.json: no record has the field `name`" in write(query, *flags, code=1)
+    assert column("name").count("A") == 2
+    if advice == "types":
+        write("from read(feed, types = {name: 'text'})", *flags)
+    else:
+        write("select * replace (coalesce(name, null) as name) from feed", *flags)
+    assert set(column("name")) == {None}
+
+
+def test_nested_field_that_a_later_file_of_the_first_run_lacks_is_missed() -> None:
+    Path("feed/1.json").write_text('{"after": {"id": 1}, "v": 1}\n')
+    Path("feed/2.json").write_text('{"after": {"id": 1, "name": "a"}, "v": 2}\n')
+    Path("feed/3.json").write_text('{"after": {"id": 1}, "v": 3}\n')
+    flags = [*LOAD, "--merge-on=id", "--newest-by=v"]
+    said = write("select after.*, v from feed", *flags, code=1)
+    assert "3.json" in said and "`coalesce(after.name, null) as name`" in said
+    write("select after.* replace (coalesce(after.name, null) as name), v from feed", *flags)
+    assert column("v") == [3]
+
+
+@pytest.mark.parametrize(("version", "code"), [(1, 0), slow(3, 1)])
+def test_file_of_the_first_run_may_lack_a_column_if_it_is_older(version: int, code: int) -> None:
+    Path("feed/changes.csv").write_text("id,v,zip\n1,2,N-6400\n")
+    Path("feed/full.csv").write_text(f"id,v\n1,{version}\n")
+    said = write("from feed", *LOAD, "--merge-on=id", "--newest-by=v", code=code)
+    assert "full.csv: it lacks the column `zip`" in said if code else column("zip") == ["N-6400"]
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        f"decode('{b64encode(PLACEHOLDER.encode()).decode()}', 'base64')",
+        slow(f"'{PLACEHOLDER.encode().hex()}'"),
+        slow(f"{{'{PLACEHOLDER}': '{PLACEHOLDER}'}}"),
+        slow(f"map(['{PLACEHOLDER}'], ['{PLACEHOLDER}'])"),
+        slow(str([float(byte) for byte in PLACEHOLDER.encode()])),
+        slow(f"'{list(PLACEHOLDER.encode())}'"),
+    ],
+    ids=["bytes", "hex", "struct", "map", "decimals", "array as text"],
+)
+def test_placeholder_is_refused_also_after_a_conversion(value: str) -> None:
+    said = write(f"select 7 as id, {value} as note", "--merge-on=id", code=2)
+    assert "id = 7, `note` is" in said and "replica identity full" in said
+
+
+def test_text_that_mentions_the_placeholder_is_a_value() -> None:
+    write(f"select 1 as id, '[why {PLACEHOLDER}?]' as note", "--merge-on=id")
+    assert column("note") == [f"[why {PLACEHOLDER}?]"]
+
+
+def test_first_snapshot_beats_no_change_even_if_its_file_is_read_last() -> None:
+    Path("feed/changes.csv").write_text("id,city,lsn,op\n1,Molde,90,u\n")
+    Path("feed/snapshot.csv").write_text("id,city,lsn,op\n1,Oslo,100,r\n2,Voss,100,r\n")
+    flags = [*LOAD, "--merge-on=id", "--newest-by=lsn"]
+    write("from feed", *flags)
+    assert column("city") == ["Molde", "Voss"]
+    Path("feed/again.csv").write_text("id,city,lsn,op\n1,Oslo,100,r\n")
+    write("from feed", *flags)
+    assert column("city") == ["Molde", "Voss"]
 
 
 @pytest.mark.parametrize(("old", "new"), [(float("nan"), 5), slow("n/a", "b")])
@@ -116,19 +233,13 @@ def test_nan_of_the_table_is_the_oldest_version(old: object, new: object) -> Non
 
 
 def test_newest_of_two_texts_wins() -> None:
-    older = ["Sep 2026", "9/2026", "Sep-2026", "2026-9", "10.11.12", "1-2-10", "10.0.1904"]
-    newer = ["Oct 2026", "10/2026", "Oct-2026", "2026-10", "10.11.13", "1-2-11", "10.1.1904"]
+    older = ["Sep 2026", "9/2026", "Sep-2026", "2026-9", "10.11.12", "1-2-10", "10.0.1904", "9"]
+    newer = ["Oct 2026", "10/2026", "Oct-2026", "2026-10", "10.11.13", "1-2-11", "10.1.1904", "10"]
     create(id=range(len(older)), v=older)
     for versions in (newer, older):
         rows = ", ".join(map(str, enumerate(versions)))
         write(f"from (values {rows}) t(id, v)", "--merge-on=id", "--newest-by=v")
         assert column("v") == sorted(newer)
-
-
-def test_positions_of_a_log_that_are_ordered_as_texts_get_a_warning() -> None:
-    create(id=[1], v=["0/FFFFFF"])
-    said = write("select 1 as id, '0/1000000' as v", "--merge-on=id", "--newest-by=v", "-q")
-    assert "`0/FFFFFF` counts as newer than `0/1000000`" in said
 
 
 def test_month_with_two_digits_is_refused() -> None:
@@ -154,13 +265,13 @@ def test_merge_prints_a_key_as_the_job_that_has_filled_its_table(release: str | 
     if release:
         pretend_release(release, 0)
     for _ in range(2):
-        assert "`1.1` in the form of their guessed type" in write(query, "--merge-on=k", "-q")
+        assert "`cast(code as decimal(18,2))`" in write(query, "--merge-on=k", code=2)
+        write(query.replace("code", "cast(code as decimal(18,2))"), "--merge-on=k")
         assert column("k") == ["2026-01-01T10:00:00/1.10", "2026-01-01T10:00:00/2.25"]
 
     write("select 'other' as k", "--overwrite")
     subprocess.run([binary(), "sql", "restore 'lake' to version 0"], check=True)
-    write(query, "--merge-on=k")
-    assert len(column("k")) == 2
+    assert "an earlier job has printed" in write(query, "--merge-on=k", code=2)
 
     write("select 'other' as k", "--overwrite")
     write(query, "--merge-on=k")

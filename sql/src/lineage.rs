@@ -68,19 +68,6 @@ pub(crate) fn origin(plan: &LogicalPlan, column: usize) -> Option<Origin<'_>> {
 /// Returns the columns of inputs that a query passes on unchanged into a table. Each has its own
 /// name and the table's type, and comes with the name of its input.
 pub(crate) fn passed_on(plan: &LogicalPlan, table: &Schema) -> Vec<(String, Field)> {
-    follow(plan, table, |expression| expression)
-}
-
-/// Does the same, but also through casts.
-pub(crate) fn passed_on_or_cast(plan: &LogicalPlan, table: &Schema) -> Vec<(String, Field)> {
-    follow(plan, table, |expression| match expression {
-        Expr::Cast(cast) => &cast.expr,
-        other => other,
-    })
-}
-
-/// `operand` returns the part of an expression that counts.
-fn follow(plan: &LogicalPlan, table: &Schema, operand: fn(&Expr) -> &Expr) -> Vec<(String, Field)> {
     let mut found = Vec::new();
     for field in table.fields() {
         let column = counterpart(field.name(), table.fields(), plan.schema().fields());
@@ -93,7 +80,7 @@ fn follow(plan: &LogicalPlan, table: &Schema, operand: fn(&Expr) -> &Expr) -> Ve
                 })),
                 Some(Origin::Expression(expression, input)) => {
                     let plain = expression.clone().unalias_nested().data;
-                    let index = operand(&plain)
+                    let index = plain
                         .try_as_col()
                         .and_then(|column| input.schema().maybe_index_of_column(column));
                     open.extend(index.map(|index| (input, index)));

@@ -1,9 +1,6 @@
 //! Makes sentences of what a job has done to its Delta table.
 
-use vivat_shared::details::{
-    AddedColumn, Details, JoinedKeys, PrintedKey, StaleLedger, StaleReason, TableCommit, TextKey,
-    TextOrder,
-};
+use vivat_shared::details::{AddedColumn, Details, StaleLedger, StaleReason, TableCommit, TextKey};
 use vivat_shared::view::{JobState, JobView};
 
 use crate::details::Remark;
@@ -14,7 +11,6 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = Vec::from_iter(stale_ledger(job));
     if job.state == JobState::Succeeded {
         remarks.extend(merge_remarks(&job.details));
-        remarks.extend(key_warnings(job));
     }
     remarks
 }
@@ -74,50 +70,6 @@ fn commit_text(commit: TableCommit) -> String {
         (_, 0) => format!("version {version} removes {removed}"),
         _ => format!("version {version} removes {removed}, and adds {added}"),
     }
-}
-
-/// Warns that a merge may have kept other rows than its texts say. It is printed also under
-/// `--quiet`.
-pub fn key_warnings(job: &JobView) -> Vec<Remark> {
-    let mut remarks = Vec::new();
-    if job.state != JobState::Succeeded {
-        return remarks;
-    }
-    for JoinedKeys {
-        name,
-        example,
-        data_type,
-    } in job.details.all()
-    {
-        let text = format!(
-            "the key `{name}` has values like `{example}` that may be written in two ways. Both \
-             are one key, because it is {data_type} in the table: if that is right, cast the \
-             column to its type; if not, cast it to text, and load the files into a new table"
-        );
-        remarks.push(Remark::new("joined-keys", text));
-    }
-    for PrintedKey { name, example } in job.details.all() {
-        let text = format!(
-            "the key `{name}` has values like `{example}` in the form of their guessed type, \
-             because an earlier job may have filled the table that way. That form depends on the \
-             other values: to fix it, cast the value to its type; if the table has the texts as \
-             they are written, name the type `text` with `read(..., types = ...)`"
-        );
-        remarks.push(Remark::new("printed-key", text));
-    }
-    if let Some(TextOrder {
-        name,
-        winner,
-        loser,
-    }) = job.details.get()
-    {
-        let text = format!(
-            "--newest-by: `{name}` is text, so `{winner}` counts as newer than `{loser}`; to \
-             compare numbers, cast it to bigint or decimal, and load the files into a new table"
-        );
-        remarks.push(Remark::new("text-order", text));
-    }
-    remarks
 }
 
 /// Says how a merge has read its key.

@@ -48,72 +48,6 @@ impl Detail for TextKey {
     }
 }
 
-/// A key whose values have several spellings, which the table does not tell apart.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct JoinedKeys {
-    /// Its name.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// One of its texts.
-    #[prost(string, tag = "2")]
-    pub example: String,
-    /// Its type in the table.
-    #[prost(string, tag = "3")]
-    pub data_type: String,
-}
-
-impl JoinedKeys {
-    /// Returns the detail, with long texts shortened.
-    #[must_use]
-    pub fn new(name: &str, example: &str, data_type: &str) -> Self {
-        Self {
-            name: short(name),
-            example: short(example),
-            data_type: short(data_type),
-        }
-    }
-}
-
-impl Detail for JoinedKeys {
-    const KIND: &'static str = "joined-keys";
-    const RULE: Rule = Rule::list(8);
-
-    fn key(&self) -> String {
-        self.name.clone()
-    }
-}
-
-/// A key in which a merge has changed a value, to match the keys that its table has.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct PrintedKey {
-    /// Its name.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// One of the values, as it is written.
-    #[prost(string, tag = "2")]
-    pub example: String,
-}
-
-impl PrintedKey {
-    /// Returns the detail, with long texts shortened.
-    #[must_use]
-    pub fn new(name: &str, example: &str) -> Self {
-        Self {
-            name: short(name),
-            example: short(example),
-        }
-    }
-}
-
-impl Detail for PrintedKey {
-    const KIND: &'static str = "printed-keys";
-    const RULE: Rule = Rule::list(8);
-
-    fn key(&self) -> String {
-        self.name.clone()
-    }
-}
-
 /// How a query has spelled the numbers and times within a text like `shop || '/' || code`. Its
 /// commit records that, so that later merges spell them in the same way.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -133,35 +67,4 @@ impl Detail for ColumnSpelling {
     fn key(&self) -> String {
         format!("{:08x}", crc32c::crc32c(self.name.as_bytes()))
     }
-}
-
-/// Two texts in a column of `--newest-by` whose order as numbers is the other one.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct TextOrder {
-    /// The name of the column.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// The greater text, which is the smaller number.
-    #[prost(string, tag = "2")]
-    pub winner: String,
-    /// The other text.
-    #[prost(string, tag = "3")]
-    pub loser: String,
-}
-
-impl TextOrder {
-    /// Returns the detail, with long texts shortened.
-    #[must_use]
-    pub fn new(name: &str, [winner, loser]: [&str; 2]) -> Self {
-        Self {
-            name: short(name),
-            winner: short(winner),
-            loser: short(loser),
-        }
-    }
-}
-
-impl Detail for TextOrder {
-    const KIND: &'static str = "orders-of-texts";
-    const RULE: Rule = Rule::ONE;
 }

@@ -38,6 +38,8 @@ const PASSING_FIRST: [&str; 11] = [
 ];
 /// The functions that return any one of their arguments, or a list of them.
 const PASSING_ANY: [&str; 4] = ["array_concat", "coalesce", "make_array", "nvl"];
+/// The functions with which a query says what a null stands for.
+const TAKING_NULL: [&str; 3] = ["coalesce", "nvl", "nvl2"];
 /// The functions that choose an argument by its value.
 const ORDERING: [&str; 4] = ["greatest", "least", "max", "min"];
 /// The functions that make a text of a value, and not of its spelling.
@@ -45,9 +47,9 @@ const FORMATTING: [&str; 5] = ["arrow_typeof", "chr", "date_format", "to_char", 
 
 /// A column of an input, or a field within it.
 #[derive(Debug)]
-pub(super) struct Source {
-    pub(super) input: String,
-    pub(super) path: FieldPath,
+pub(crate) struct Source {
+    pub(crate) input: String,
+    pub(crate) path: FieldPath,
     /// Its type in the plan.
     pub(super) data_type: DataType,
     /// It is a text, but its value flows.
@@ -71,21 +73,22 @@ pub(super) fn flows(
     path: &[String],
     is_key: bool,
 ) -> Vec<Flow> {
-    let mut tracer = Tracer {
+    let tracer = Tracer {
         is_key,
-        flows: vec![Flow::default()],
-        printed: HashMap::new(),
-        common: HashMap::new(),
-        outer: Vec::new(),
-        seen: HashSet::new(),
+        ..Tracer::default()
     };
-    let route = Route {
-        flow: Some(0),
-        path: path.to_vec(),
-        is_by_value: false,
+    tracer.trace(query, column, path)
+}
+
+/// Returns the sources without which a column of a query is null. `upper(name)` has one, and
+/// `coalesce(name, '')` has none.
+pub(crate) fn required_sources(query: &LogicalPlan, column: usize) -> Vec<Source> {
+    let tracer = Tracer {
+        follows_nulls: true,
+        ..Tracer::default()
     };
-    tracer.column(query, column, &route);
-    tracer.flows
+    let flows = tracer.trace(query, column, &[]);
+    flows.into_iter().flat_map(|flow| flow.sources).collect()
 }
 
 /// What becomes of the values at some point of a plan.
@@ -108,8 +111,11 @@ impl Route {
     }
 }
 
+#[derive(Default)]
 struct Tracer<'p> {
     is_key: bool,
+    /// It looks for [`required_sources`].
+    follows_nulls: bool,
     flows: Vec<Flow>,
     /// The flow of each operand that is printed, or of each field within it.
     printed: HashMap<(*const Expr, FieldPath), usize>,
@@ -121,6 +127,17 @@ struct Tracer<'p> {
 }
 
 impl<'p> Tracer<'p> {
+    fn trace(mut self, query: &'p LogicalPlan, column: usize, path: &[String]) -> Vec<Flow> {
+        self.flows.push(Flow::default());
+        let route = Route {
+            flow: Some(0),
+            path: path.to_vec(),
+            is_by_value: false,
+        };
+        self.column(query, column, &route);
+        self.flows
+    }
+
     fn column(&mut self, plan: &'p LogicalPlan, column: usize, route: &Route) {
         if !self
             .seen
@@ -173,7 +190,7 @@ impl<'p> Tracer<'p> {
         if let Some(flow) = route.flow
             && let Some(input) = input_name(scan)
             && let Some(leaf) = leaf_within(field, &route.path)
-            && !leaf.data_type().is_nested()
+            && (self.follows_nulls || !leaf.data_type().is_nested())
         {
             self.flows[flow].sources.push(Source {
                 input,
@@ -211,6 +228,7 @@ impl<'p> Tracer<'p> {
         match pinned(expression).unwrap_or(expression) {
             Expr::Alias(alias) => self.expression(&alias.expr, input, route),
             Expr::Column(name) => self.named(name, &[input], route),
+            other if self.follows_nulls => self.null_operands(other, input, route),
             Expr::OuterReferenceColumn(_, name) => self.named(name, &self.outer.clone(), route),
             Expr::ScalarSubquery(rows) => {
                 self.outer.push(input);
@@ -248,6 +266,29 @@ impl<'p> Tracer<'p> {
                 self.call(call, window.fun.name(), &window.params.args, input, route);
             }
             other => self.compute(other, input),
+        }
+    }
+
+    /// Follows the operands whose null makes the result null.
+    fn null_operands(&mut self, expression: &'p Expr, input: &'p LogicalPlan, route: &Route) {
+        match expression {
+            Expr::Cast(Cast { expr, .. }) | Expr::TryCast(TryCast { expr, .. }) => {
+                self.expression(expr, input, route);
+            }
+            Expr::BinaryExpr(binary)
+                if binary.op.is_numerical_operators() || binary.op == Operator::StringConcat =>
+            {
+                self.expression(&binary.left, input, route);
+                self.expression(&binary.right, input, route);
+            }
+            Expr::ScalarFunction(call) if self.structs(call, input, route) => {}
+            Expr::ScalarFunction(call) if !TAKING_NULL.contains(&call.name()) => {
+                let mut operands = call.args.iter().filter(|operand| operand.any_column_refs());
+                if let (Some(only), None) = (operands.next(), operands.next()) {
+                    self.expression(only, input, route);
+                }
+            }
+            _ => {}
         }
     }
 

@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | become a text | print one in another form | the column is read as written |
 //! | are a key of a new table | make one value of two texts | the same |
-//! | are a key that has another type in the table | do that | the type decides, with a remark |
+//! | are a key that has another type in the table | do that | the job asks for a cast |
 //!
 //! In all other cases the guess stays. It also stays within a key that the table has in its printed
 //! [`spelling`], and behind a cast in a job that is neither a merge nor a load.
@@ -15,15 +15,17 @@
 
 mod collisions;
 mod flows;
+mod refusals;
 mod spelling;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema};
 use vivat_engine::{CancelFlag, EngineError, WholeInput};
-use vivat_shared::details::{Details, JoinedKeys, PrintedKey, TextKey};
+use vivat_shared::details::{Details, TextKey};
 use vivat_shared::shown::{shown, thousands};
 
+pub(crate) use self::flows::required_sources;
 use self::flows::{Flow, Source, flows};
 use self::spelling::Spellings;
 use crate::delta::write::stored_field;
@@ -32,7 +34,7 @@ use crate::lineage::passed_on;
 use crate::plan::logical::Logical;
 use crate::plan::script::Script;
 use crate::source::{Form, FormCheck, Guess, InspectedInput, Selection, TextReason};
-use crate::types::{counterpart, leaf_paths, leaf_within, sql_name};
+use crate::types::{counterpart, leaf_paths, leaf_within};
 
 /// What a plan must do after [`AsWritten::apply`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,8 +53,6 @@ pub(crate) struct AsWritten<'a> {
     cancel: &'a CancelFlag,
     /// The keys that are read as written, by the names of their sources.
     text_keys: BTreeMap<String, TextKey>,
-    /// The warnings about the last plan.
-    warnings: Details,
     spellings: Spellings<'a>,
     /// The keys whose texts have all been compared, and are different values.
     distinct_keys: BTreeSet<String>,
@@ -99,7 +99,6 @@ impl<'a> AsWritten<'a> {
             script,
             cancel,
             text_keys: BTreeMap::new(),
-            warnings: Details::default(),
             spellings: Spellings::new(log, cancel),
             distinct_keys: BTreeSet::new(),
         }
@@ -108,7 +107,6 @@ impl<'a> AsWritten<'a> {
     /// Returns what the user and the commit must know of the keys.
     pub(crate) fn details(&self) -> Details {
         let mut details = Details::from_iter(self.text_keys.values().cloned());
-        details.merge(&self.warnings);
         details.extend(self.spellings.details());
         details
     }
@@ -120,7 +118,6 @@ impl<'a> AsWritten<'a> {
         table: Option<&Schema>,
         inputs: &mut [InspectedInput],
     ) -> Result<Next, EngineError> {
-        self.warnings = Details::default();
         let follows_casts = self.script.merges() || inputs.iter().any(InspectedInput::is_source);
         let mut turn = Turn {
             checks: vec![Vec::new(); inputs.len()],
@@ -187,7 +184,7 @@ impl<'a> AsWritten<'a> {
             && has_guesses
             && self.spellings.is_printed(target.name)?
         {
-            self.warn_of_printed_key(&guessed, target);
+            turn.check_printed_key(&guessed, target);
             return Ok(());
         }
         // A load would else stop, because it seems to print them in another way now.
@@ -237,20 +234,6 @@ impl<'a> AsWritten<'a> {
         Ok(())
     }
 
-    fn warn_of_printed_key(&mut self, guessed: &[Guessed<'_>], target: &Target<'_>) {
-        // All files print a time in one form. The places of a decimal depend on the others.
-        let is_unsafe = |one: &&Guessed<'_>| {
-            let (form, data_type) = (&one.guess.form, &one.guess.data_type);
-            let has_places = data_type.is_numeric() && !data_type.is_integer();
-            let is_ambiguous = data_type.is_integer() || form.may_join_in(data_type);
-            has_places || is_ambiguous && one.is_changed_by_printing()
-        };
-        if let Some(one) = guessed.iter().find(is_unsafe) {
-            let example = &one.guess.form.example;
-            self.warnings.add(&PrintedKey::new(target.name, example));
-        }
-    }
-
     /// Handles values that keep a type other than text.
     fn keep_apart(
         &mut self,
@@ -293,8 +276,7 @@ impl<'a> AsWritten<'a> {
                 }
             }
         } else if !target.is_in_new_table {
-            let remark = JoinedKeys::new(target.name, &form.example, &sql_name(data_type));
-            self.warnings.add(&remark);
+            turn.check_typed_key(guessed, target, is_known);
         } else if !turn.has_all_values(guessed) {
             turn.next = Next::ReadAllValues;
         } else if !self.distinct_keys.contains(target.name) {
@@ -319,7 +301,7 @@ impl<'a> AsWritten<'a> {
                 "has values in several spellings, and more than the {} rows that Vivat compares",
                 thousands(collisions::ROWS_MAX)
             );
-            turn.refusal = Some(refusal(&guessed[0], &problem));
+            turn.refusal = Some(refusals::guessed_key(&guessed[0], &problem));
             return Ok(());
         }
         let read = |take: &mut dyn FnMut(&str)| {
@@ -399,6 +381,39 @@ impl Turn<'_> {
             .all(|one| self.inputs[one.input].is_complete())
     }
 
+    /// Refuses a key of several spellings if they may be different codes, as `1.1` and `1.10` may.
+    /// Nobody means two keys by `7` and `7.0`, or by two ways to write one time.
+    fn check_typed_key(&mut self, guessed: &[Guessed<'_>], target: &Target<'_>, is_known: bool) {
+        let (form, data_type) = (united_form(guessed), target.data_type);
+        if !data_type.is_numeric() {
+            return;
+        }
+        let is_unusual = !is_known && !data_type.is_integer() && form.is_unusual_for(data_type);
+        if form.may_join_codes_in(data_type) || is_unusual {
+            self.refusal = Some(refusals::joined_key(&guessed[0], target, &form.example));
+        } else if !self.has_all_values(guessed) {
+            self.next = Next::ReadAllValues;
+        }
+    }
+
+    /// Refuses a key that the table has in its printed form, unless that form is certain. All files
+    /// print a time or an integer in one way, but the places of a decimal depend on the others.
+    fn check_printed_key(&mut self, guessed: &[Guessed<'_>], target: &Target<'_>) {
+        for one in guessed {
+            let (input, data_type) = (&self.inputs[one.input], &one.guess.data_type);
+            if !data_type.is_numeric() || data_type.is_integer() {
+                continue;
+            }
+            // A load stops by itself if it would print the values in another way than before.
+            if !input.has_loaded(&one.source.path[0]) || one.guess.form.may_join_codes_in(data_type)
+            {
+                self.refusal = Some(refusals::printed_key(one, target));
+            } else if !input.is_complete() {
+                self.next = Next::ReadAllValues;
+            }
+        }
+    }
+
     fn retype(&mut self, guessed: &Guessed<'_>, reason: TextReason) {
         if self.inputs[guessed.input].read_as_written(&guessed.source.path, reason) {
             self.next = self.next.max(Next::PlanAgain);
@@ -420,20 +435,10 @@ impl Turn<'_> {
                      and `coalesce` with a number do",
                     shown(&one.guess.form.example)
                 );
-                self.refusal = Some(refusal(one, &problem));
+                self.refusal = Some(refusals::guessed_key(one, &problem));
             }
         }
     }
-}
-
-fn refusal(guessed: &Guessed<'_>, problem: &str) -> String {
-    let name = guessed.source.path.join(".");
-    let (name, guess) = (shown(&name), sql_name(&guessed.guess.data_type));
-    format!(
-        "--merge-on: the key comes from `{name}`, which {problem}: to keep its texts, write \
-         `cast({name} as text)`; to take its values, write `cast({name} as {guess})`. Nothing was \
-         committed"
-    )
 }
 
 fn united_form(guessed: &[Guessed<'_>]) -> Form {

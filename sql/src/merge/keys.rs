@@ -24,6 +24,7 @@ use vivat_shared::shown::shown;
 use vivat_shared::table_output::{MergeOptions, column_names};
 
 use super::newest::{NewestColumn, is_no_version};
+use super::snapshots::{Message, are_of_messages, are_snapshots, is_lsn, is_operation};
 use crate::sink::{TableLayout, Unwritable};
 use crate::source::day_order;
 use crate::types::{conform, counterpart, leaf_at, sql_name};
@@ -91,6 +92,16 @@ impl KeyColumns {
             }
             fields.push(field);
         }
+        // The operation tells what kind of position a message of Debezium has.
+        if matches!(&fields[options.on.len()..], [only] if is_lsn(only))
+            && let Some(column) = layout
+                .schema
+                .fields()
+                .iter()
+                .find(|field| is_operation(field))
+        {
+            fields.push(find_column(NEWEST_BY, column.name(), &layout.schema)?);
+        }
 
         let compared = Schema::new(fields.clone());
         let newest = compared.fields()[options.on.len()..]
@@ -128,17 +139,52 @@ impl KeyColumns {
             .collect()
     }
 
+    /// Returns true if the rows are ordered as [Debezium's messages](super::snapshots).
+    pub(crate) fn has_messages(&self) -> bool {
+        are_of_messages(&self.newest)
+    }
+
+    /// Returns the lowest position of a snapshot among some messages, and a row that has it.
+    pub(crate) fn first_snapshot(&self, rows: &KeyRows) -> Result<Option<(i64, usize)>> {
+        if !self.has_messages() {
+            return Ok(None);
+        }
+        Ok(Message::from_columns(rows.newest())?
+            .into_iter()
+            .enumerate()
+            .filter(|(_, message)| message.is_snapshot)
+            .filter_map(|(row, message)| Some((message.lsn?, row)))
+            .min())
+    }
+
     /// Returns the first change that has no value in one of its `compared` columns.
     pub(super) fn find_missing(&self, compared: &RecordBatch) -> Result<Option<MissingValue>> {
-        for (position, column) in compared.columns().iter().enumerate() {
+        let mut columns = compared.columns();
+        // The rows of an incremental snapshot have no position.
+        let mut snapshots = None;
+        if self.has_messages()
+            && let Some((operations, others)) = columns.split_last()
+        {
+            snapshots = Some(are_snapshots(operations)?);
+            columns = others;
+        }
+
+        for (position, column) in columns.iter().enumerate() {
             let is_key = position < self.key_count;
             let values = if is_key {
                 column.clone()
             } else {
                 without_nan(column)?
             };
-            let nulls = values.logical_nulls();
-            if let Some(row) = nulls.and_then(|nulls| nulls.iter().position(|is_valid| !is_valid)) {
+            let Some(nulls) = values.logical_nulls() else {
+                continue;
+            };
+            let mut is_missing = !nulls.inner();
+            if !is_key && let Some(snapshots) = &snapshots {
+                is_missing = &is_missing & &!snapshots.values();
+            }
+            let first = is_missing.set_indices().next();
+            if let Some(row) = first {
                 return Ok(Some(MissingValue {
                     flag: if is_key { MERGE_ON } else { NEWEST_BY },
                     name: self.compared.field(position).name().clone(),

@@ -6,7 +6,6 @@
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::common::{HashMap, Result};
-use vivat_shared::details::TextOrder;
 
 use super::newest::VersionOrder;
 use super::{KeyColumns, KeyRows, Mark, Marks, RowId};
@@ -60,9 +59,9 @@ impl<'k> Matcher<'k> {
         !self.keys.newest.is_empty()
     }
 
-    /// Returns two texts of `--newest-by` that it has compared, if numbers have the other order.
-    pub(crate) fn into_disagreement(self) -> Option<TextOrder> {
-        self.order.disagreement
+    /// Tells it which [snapshot](super::snapshots) the table has begun with.
+    pub(crate) fn set_first_lsn(&mut self, lsn: Option<i64>) {
+        self.order.first_lsn = lsn;
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -98,8 +97,12 @@ impl<'k> Matcher<'k> {
                 return Err(repeated_key(&describe_row(self.keys.key(), rows.key(), row)?).into());
             }
 
-            let order = self.order.compare(&change.version, &known.version)?;
-            let loser = if order.then(change.id.cmp(&known.id)).is_gt() {
+            let wins = if known.id < change.id {
+                self.order.compare(&known.version, &change.version)?.is_le()
+            } else {
+                self.order.compare(&change.version, &known.version)?.is_gt()
+            };
+            let loser = if wins {
                 std::mem::replace(known, change)
             } else {
                 change

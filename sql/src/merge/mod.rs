@@ -12,7 +12,10 @@ mod keys;
 mod marks;
 mod matching;
 mod newest;
+mod placeholders;
 mod range;
+mod snapshots;
+mod text_order;
 mod written_times;
 
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
@@ -23,12 +26,13 @@ use vivat_shared::query::{DELETE_WHERE, MERGE_ON};
 use vivat_shared::shown::{shown, thousands};
 use vivat_shared::table_output::MergeOptions;
 
-pub(crate) use self::inputs::LackingFiles;
+pub(crate) use self::inputs::{LackingFiles, Suspects};
 use self::keys::MissingValue;
 pub(crate) use self::keys::{KeyColumns, KeyRows, RowId};
 pub(crate) use self::marks::{Mark, MarkedRows, Marks};
 pub(crate) use self::matching::Matcher;
 pub(crate) use self::range::KeyRange;
+pub(crate) use self::snapshots::first_lsn;
 use crate::plan::script::{PlanInputs, Script};
 use crate::removal::{Condition, OldFiles, describe_row, plan_flag_condition};
 use crate::sink::{TableLayout, Unwritable, unknown};
@@ -39,6 +43,8 @@ pub(crate) struct Merge {
     pub(crate) keys: KeyColumns,
     /// `None` if the job creates the table.
     pub(crate) old: Option<OldFiles>,
+    /// See [`first_lsn`].
+    pub(crate) first_lsn: Option<i64>,
     layout: TableLayout,
     delete_where: Option<DeleteWhere>,
 }
@@ -100,6 +106,10 @@ impl Merge {
         Ok(Some(Self {
             keys,
             old: OldFiles::for_merge(script, plan_inputs, join_condition(options))?,
+            first_lsn: plan_inputs
+                .rewritten
+                .as_ref()
+                .and_then(|table| table.first_lsn),
             layout: layout.clone(),
             delete_where,
         }))
@@ -108,14 +118,7 @@ impl Merge {
     /// Returns the keys of some changes, with the table's types. The first has the id `first`.
     pub(crate) fn keys_of_changes(&self, changes: &RecordBatch, first: RowId) -> Result<KeyRows> {
         let compared = self.layout.convert_some(changes, self.keys.compared())?;
-        let deletes = match &self.delete_where {
-            Some(DeleteWhere {
-                condition,
-                operands,
-                ..
-            }) => condition.matches(&self.layout.convert_some(changes, operands)?)?,
-            None => BooleanArray::from(BooleanBuffer::new_unset(changes.num_rows())),
-        };
+        let deletes = self.find_deletes(changes)?;
         if let Some(missing) = self.keys.find_missing(&compared)? {
             let row = describe_row(
                 changes.schema_ref().fields(),
@@ -130,6 +133,31 @@ impl Merge {
             check_has_all_columns(&self.layout)?;
         }
         self.keys.rows(compared.columns(), first, deletes)
+    }
+
+    /// Returns for each change whether it matches `--delete-where`.
+    fn find_deletes(&self, changes: &RecordBatch) -> Result<BooleanArray> {
+        match &self.delete_where {
+            Some(DeleteWhere {
+                condition,
+                operands,
+                ..
+            }) => condition.matches(&self.layout.convert_some(changes, operands)?),
+            None => Ok(BooleanBuffer::new_unset(changes.num_rows()).into()),
+        }
+    }
+
+    /// Refuses changes that would bring a [placeholder](self::placeholders) into the table.
+    pub(crate) fn check_winners(&self, changes: &RecordBatch) -> Result<()> {
+        for (field, column) in changes.schema_ref().fields().iter().zip(changes.columns()) {
+            let found = placeholders::find(column)?;
+            if let Some(row) = found.set_indices().next() {
+                let compared = self.layout.convert_some(changes, self.keys.compared())?;
+                let key = describe_row(self.keys.key(), compared.columns(), row)?;
+                return Err(placeholders::refusal(field.name(), &key).into());
+            }
+        }
+        Ok(())
     }
 
     /// Says what to do about a change without a key or a version. The advice must never leave out

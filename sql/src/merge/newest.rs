@@ -1,7 +1,4 @@
 //! Compares the versions of two rows: their values in the columns of `--newest-by`.
-//!
-//! Texts compare as texts, unless both are dates or times. A table may store `9/30/2026` as it is
-//! written, so that is decided for each pair.
 
 use std::cmp::Ordering;
 
@@ -10,10 +7,10 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::arrow::row::{RowConverter, Rows, SortField};
 use datafusion::common::Result;
-use vivat_engine::scalar::{Moment, Notation, means_missing};
-use vivat_shared::details::TextOrder;
+use vivat_engine::scalar::{Notation, means_missing};
 
-use super::written_times::compare_times;
+use super::snapshots::{Message, are_of_messages};
+use super::text_order::compare_texts;
 
 /// Begins a text in an encoded version. A null has no bytes, so it is the least.
 const TEXT_MARK: u8 = 1;
@@ -34,9 +31,12 @@ pub(super) fn is_no_version(text: &str) -> bool {
 }
 
 /// The versions of some rows.
-pub(super) struct Versions(Vec<EncodedColumn>);
+pub(super) enum Versions {
+    Columns(Vec<EncodedColumn>),
+    Messages(Vec<Message>),
+}
 
-enum EncodedColumn {
+pub(super) enum EncodedColumn {
     /// Their bytes compare as the values do. Null is the least.
     Values(Rows),
     Texts(StringArray),
@@ -46,13 +46,17 @@ impl Versions {
     /// Replaces `encoded` by the version of a row. Each column but the last begins with its length.
     pub(super) fn encode(&self, row: usize, encoded: &mut Vec<u8>) {
         encoded.clear();
-        for (column, number) in self.0.iter().zip(1..) {
+        let columns = match self {
+            Self::Columns(columns) => columns,
+            Self::Messages(messages) => return messages[row].encode(encoded),
+        };
+        for (column, number) in columns.iter().zip(1..) {
             let (mark, bytes): (&[u8], &[u8]) = match column {
                 EncodedColumn::Values(values) => (&[], values.row(row).data()),
                 EncodedColumn::Texts(texts) if texts.is_null(row) => (&[], &[]),
                 EncodedColumn::Texts(texts) => (&[TEXT_MARK], texts.value(row).as_bytes()),
             };
-            if number < self.0.len() {
+            if number < columns.len() {
                 encoded.extend((mark.len() + bytes.len()).to_le_bytes());
             }
             encoded.extend_from_slice(mark);
@@ -66,8 +70,9 @@ pub(super) struct VersionOrder<'k> {
     columns: &'k [NewestColumn],
     /// For each column, unless it is text.
     converters: Vec<Option<RowConverter>>,
-    /// The first two texts that have the other order as numbers.
-    pub(super) disagreement: Option<TextOrder>,
+    has_messages: bool,
+    /// See [`Message::replaces`].
+    pub(super) first_lsn: Option<i64>,
 }
 
 impl<'k> VersionOrder<'k> {
@@ -84,11 +89,15 @@ impl<'k> VersionOrder<'k> {
         Ok(Self {
             columns,
             converters,
-            disagreement: None,
+            has_messages: are_of_messages(columns),
+            first_lsn: None,
         })
     }
 
     pub(super) fn versions(&self, columns: &[ArrayRef]) -> Result<Versions> {
+        if self.has_messages {
+            return Ok(Versions::Messages(Message::from_columns(columns)?));
+        }
         let mut encoded = Vec::new();
         for (values, converter) in columns.iter().zip(&self.converters) {
             encoded.push(match converter {
@@ -98,24 +107,32 @@ impl<'k> VersionOrder<'k> {
                 None => EncodedColumn::Texts(cast(values, &DataType::Utf8)?.as_string().clone()),
             });
         }
-        Ok(Versions(encoded))
+        Ok(Versions::Columns(encoded))
     }
 
-    /// Compares two encoded versions. Fails for dates whose order would be a guess.
-    pub(super) fn compare(&mut self, mut one: &[u8], mut other: &[u8]) -> Result<Ordering> {
-        let columns = self.columns;
-        for (position, column) in columns.iter().enumerate() {
-            let is_last = position + 1 == columns.len();
+    /// Compares the encoded version of a row with that of a row that has arrived later. Fails for
+    /// texts whose order would be a guess.
+    pub(super) fn compare(&self, mut earlier: &[u8], mut later: &[u8]) -> Result<Ordering> {
+        if self.has_messages {
+            let wins = Message::decode(later).replaces(Message::decode(earlier), self.first_lsn);
+            return Ok(if wins {
+                Ordering::Less
+            } else {
+                Ordering::Greater
+            });
+        }
+        for (position, column) in self.columns.iter().enumerate() {
+            let is_last = position + 1 == self.columns.len();
             let values = [
-                take_column(&mut one, is_last),
-                take_column(&mut other, is_last),
+                take_column(&mut earlier, is_last),
+                take_column(&mut later, is_last),
             ];
             let order = match values {
                 [[TEXT_MARK, one @ ..], [TEXT_MARK, other @ ..]]
                     if self.converters[position].is_none() && one != other =>
                 {
                     let texts = [one, other].map(|text| str::from_utf8(text).unwrap_or_default());
-                    self.compare_texts(column, texts)?
+                    compare_texts(column, texts)?
                 }
                 [one, other] => one.cmp(other),
             };
@@ -124,31 +141,6 @@ impl<'k> VersionOrder<'k> {
             }
         }
         Ok(Ordering::Equal)
-    }
-
-    fn compare_texts(&mut self, column: &NewestColumn, texts: [&str; 2]) -> Result<Ordering> {
-        let [one, other] = texts;
-        let order = one.cmp(other);
-        let are_digits = texts
-            .iter()
-            .all(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
-        if are_digits && one.len() == other.len() {
-            return Ok(order);
-        }
-        if let [Some(one), Some(other)] = texts.map(|text| Moment::iso(text.as_bytes())) {
-            return Ok(one.elapsed().cmp(&other.elapsed()));
-        }
-        if !are_digits
-            && let Some(of_times) = compare_times(column.field.name(), column.day_order, texts)?
-        {
-            return Ok(of_times);
-        }
-
-        if self.disagreement.is_none() && compare_numbers(texts) == Some(order.reverse()) {
-            let winner_first = if order.is_gt() { texts } else { [other, one] };
-            self.disagreement = Some(TextOrder::new(column.field.name(), winner_first));
-        }
-        Ok(order)
     }
 }
 
@@ -160,20 +152,4 @@ fn take_column<'v>(rest: &mut &'v [u8], is_last: bool) -> &'v [u8] {
     let (own, later) = all.split_at(usize::from_le_bytes(*length));
     *rest = later;
     own
-}
-
-/// Also compares the numbers within texts like `1.2.10`, `2026-W9` and PostgreSQL's `0/FFFFFF`.
-fn compare_numbers(texts: [&str; 2]) -> Option<Ordering> {
-    let number = |text: &str| -> Option<f64> {
-        let plain = || Notation::DecimalPoint.plain(text)?.parse().ok();
-        text.trim().parse().ok().or_else(plain)
-    };
-    if let [Some(one), Some(other)] = texts.map(number) {
-        return one.partial_cmp(&other);
-    }
-    // Decimal digits have the same order in this base.
-    let [one, other] = texts.map(|text| text.split(|letter: char| !letter.is_ascii_hexdigit()));
-    let parts: [&str; 2] = one.zip(other).find(|(one, other)| one != other)?.into();
-    let [one, other] = parts.map(|part| u64::from_str_radix(part, 16).ok());
-    Some(one?.cmp(&other?))
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{Field, Fields, Schema};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, plan_err};
-use datafusion::execution::SessionState;
+use datafusion::execution::{SendableRecordBatchStream, SessionState};
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use vivat_engine::Target;
 use vivat_shared::query::PARTS_FORMAT;
 use vivat_shared::table_output::TableOutput;
@@ -15,6 +16,8 @@ use vivat_shared::table_output::TableOutput;
 use crate::dialect::passes;
 use crate::dialect::rules::correlated_keys;
 use crate::sink::{Layout, TableLayout};
+use crate::source::{Access, Scan};
+use crate::trees::RewriteTree;
 
 /// The last statement of a script.
 pub(crate) struct Logical {
@@ -88,6 +91,19 @@ impl Logical {
     pub(crate) async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
         let planned = passes::physical_plan(plan, &self.state).await;
         planned.or_else(|error| correlated_keys::explain(error, plan))
+    }
+
+    /// Runs `plan` in this process. It must be planned for one task.
+    pub(crate) async fn execute(
+        &self,
+        plan: &LogicalPlan,
+        access: &Access,
+    ) -> Result<SendableRecordBatchStream> {
+        let opened = self.physical(plan).await?.rewrite_up(|operator| {
+            let scan = Scan::from_plan(&operator).map(|scan| scan.for_task(0..1, access, false));
+            Ok(Transformed::yes(scan.unwrap_or(operator)))
+        })?;
+        execute_stream(opened.data, self.state.task_ctx())
     }
 }
 

@@ -10,12 +10,11 @@ use datafusion::arrow::array::{RecordBatch, new_empty_array};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue, plan_err};
 use datafusion::logical_expr::{Expr, LogicalPlan, Subquery, lit};
-use datafusion::physical_plan::execute_stream;
 use futures_util::TryStreamExt;
 use vivat_shared::shown::{shown, thousands};
 
 use crate::plan::logical::Logical;
-use crate::source::{Access, Scan};
+use crate::source::Access;
 use crate::trees::{RewritePlan, RewriteTree};
 use crate::types::ipc;
 
@@ -50,12 +49,7 @@ async fn distinct_values(
     plan: &LogicalPlan,
     access: &Access,
 ) -> Result<Vec<ScalarValue>> {
-    let opened = logical.physical(plan).await?.rewrite_up(|operator| {
-        let scan = Scan::from_plan(&operator).map(|scan| scan.for_task(0..1, access, false));
-        Ok(Transformed::yes(scan.unwrap_or(operator)))
-    })?;
-    let mut batches = execute_stream(opened.data, logical.state.task_ctx())?;
-
+    let mut batches = logical.execute(plan, access).await?;
     let mut values = HashSet::new();
     while let Some(batch) = batches.try_next().await? {
         for row in 0..batch.num_rows() {

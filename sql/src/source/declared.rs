@@ -155,6 +155,9 @@ impl DeclaredColumn {
         }
 
         let data_type = &self.data_type;
+        if data_type.is_numeric() && text.is_some_and(is_code) {
+            return false;
+        }
         match &mut self.builder {
             Builder::Integers(builder, max) => append(builder, text, |text| {
                 let number = i64::try_from(units(text, 0)?).ok()?;
@@ -181,6 +184,15 @@ impl DeclaredColumn {
         };
         cast(&values, &self.data_type)
     }
+}
+
+/// Returns true for a text like `01067` or `+49`, which a number would change. Queries read it as a
+/// text, too.
+fn is_code(text: &[u8]) -> bool {
+    matches!(
+        text,
+        [b'+', b'0'..=b'9' | b'.', ..] | [b'0', b'0'..=b'9', ..] | [b'-', b'0', b'0'..=b'9', ..]
+    )
 }
 
 /// Reads a number in units of its last place, unless it has more places than that.

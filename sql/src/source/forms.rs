@@ -236,6 +236,21 @@ impl Form {
             || self.has_long_number && data_type.is_floating()
     }
 
+    /// Does the same for numbers whose spellings may be different codes, like `1.1` and `1.10`, or
+    /// `1200` and `12E2`. Programs write `7.0` for `7`, and `1e+05` for `100000`.
+    pub(crate) fn may_join_codes_in(&self, data_type: &DataType) -> bool {
+        if data_type.is_integer() {
+            let example = Numeral::parse(self.example.as_bytes());
+            let is_power = example.is_some_and(|number| number.exponent.is_some());
+            return is_power && !self.example.contains(['.', '+']);
+        }
+        let fractions = Self {
+            shorter_places: self.shorter_places & !1,
+            ..self.clone()
+        };
+        fractions.may_join_in(data_type)
+    }
+
     /// Returns true if this type prints each value as it is written.
     pub(crate) fn is_printed_by(&self, data_type: &DataType) -> bool {
         self.is_plain()

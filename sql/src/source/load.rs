@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema};
 use datafusion::common::Statistics;
 use vivat_engine::scalar::Values;
-use vivat_engine::{EngineError, LoadSource, SourceReport};
+use vivat_engine::{EngineError, FileSplit, INSPECTED_BYTES, LoadSource, SourceReport, WholeFile};
 use vivat_shared::compat::Figures;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::reading::TableFormat;
@@ -14,10 +14,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::forms::FieldPath;
 use super::name_sets::Names;
+use super::pass::in_parallel;
 use super::remembered::Remembered;
 use super::{
-    Depth, Findings, InspectedInput, Inspection, Piece, PlannedTable, Selection, Sizes, TextTag,
-    no_table,
+    Depth, Findings, InspectedInput, Inspection, Piece, PlannedTable, Presence, Selection, Sizes,
+    TextTag, json, no_table,
 };
 use crate::errors::failed;
 use crate::types::sql_name;
@@ -101,13 +102,48 @@ impl InspectedInput {
         Err(no_table(file, detail))
     }
 
-    /// Returns a file that lacks a column of other files. In JSON, that is a usual way to say null.
+    /// Returns a file that lacks a column of other files. JSON has [`Self::find_fields`].
     pub(crate) fn file_without(&self, column: &str) -> Option<&str> {
         let name = column.to_lowercase();
-        if self.format == Some(TableFormat::JsonLines) || !self.findings.names().contains(&name) {
+        if self.is_json() || !self.findings.names().contains(&name) {
             return None;
         }
         self.findings.name_sets.without(&name)
+    }
+
+    pub(crate) fn is_json(&self) -> bool {
+        self.format == Some(TableFormat::JsonLines)
+    }
+
+    /// Returns for each file of JSON which of these fields it has.
+    pub(crate) fn find_fields(
+        &self,
+        paths: &[FieldPath],
+        inspection: Inspection<'_>,
+    ) -> Result<Vec<Vec<Presence>>, EngineError> {
+        if let Some(first) = self.files().first() {
+            let files = self.files().iter();
+            let mut fronts = files.map(|whole| (&whole.file, 0..INSPECTED_BYTES));
+            first.opener.announce(&mut fronts);
+        }
+        let find = |whole: &WholeFile| {
+            let split = FileSplit {
+                whole: whole.clone(),
+                range: 0..whole.file.bytes,
+                may_guess: false,
+                reading: self.settings.reading(whole.result, self.format),
+            };
+            json::find_fields(&split, paths, inspection.cancel)
+        };
+        in_parallel(self.files(), inspection.threads, &find)
+            .into_iter()
+            .collect()
+    }
+
+    /// Returns true if earlier loads have fixed the type of this column, so it can only widen.
+    pub(crate) fn has_loaded(&self, column: &str) -> bool {
+        let names = self.earlier_findings().names();
+        names.contains(&column.to_lowercase())
     }
 
     fn earlier_findings(&self) -> Findings {

@@ -64,6 +64,7 @@ pub(crate) use self::findings::Findings;
 pub(crate) use self::folders::Extra;
 pub(crate) use self::forms::{FieldPath, Form, FormCheck};
 pub(crate) use self::inspect::InspectedInput;
+pub(crate) use self::json::Presence;
 pub(crate) use self::load::{ChangedColumn, RENAME};
 pub(crate) use self::notes::Notes;
 pub(crate) use self::options::ColumnOptions;
@@ -137,6 +138,12 @@ impl PlannedTable {
         self.files.iter().map(|planned| &planned.file)
     }
 
+    /// Leaves out all files but those with these numbers.
+    pub(crate) fn keep_files(&mut self, numbers: &[usize]) {
+        let kept = numbers.iter().map(|number| self.files[*number].clone());
+        self.files = kept.collect();
+    }
+
     /// Returns the samples of its files, which its own encoding lacks.
     pub(crate) fn samples(&self) -> Vec<Option<u32>> {
         self.files
@@ -194,17 +201,24 @@ pub(crate) struct RewrittenTable {
     pub(crate) logged: Vec<LoggedFile>,
     /// The memory of a slot, which bounds the size of new files.
     pub(crate) slot_bytes: u64,
+    /// See [`first_lsn`](crate::merge::first_lsn).
+    pub(crate) first_lsn: Option<i64>,
 }
 
 impl RewrittenTable {
     /// Returns `None` unless it is a Delta table.
-    pub(crate) fn new(planned: PlannedTable, slot_bytes: u64) -> Option<Self> {
+    pub(crate) fn new(
+        planned: PlannedTable,
+        slot_bytes: u64,
+        first_lsn: Option<i64>,
+    ) -> Option<Self> {
         let facts = planned.delta()?;
         Some(Self {
             version: facts.version,
             logged: facts.logged.clone(),
             planned,
             slot_bytes,
+            first_lsn,
         })
     }
 }

@@ -5,7 +5,7 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::common::DataFusionError;
 use parking_lot::Mutex;
 use vivat_engine::EngineError;
-use vivat_shared::details::{Detail, Observations};
+use vivat_shared::details::Observations;
 
 use super::guesses::Guesses;
 
@@ -35,11 +35,6 @@ impl Notes {
     /// Adds what a reader has counted and noticed.
     pub(super) fn add(&self, observed: &Observations) {
         self.known.lock().observed.merge(observed);
-    }
-
-    /// Adds a detail to the task's report.
-    pub(crate) fn tell(&self, detail: &impl Detail) {
-        self.known.lock().observed.details.add(detail);
     }
 
     /// Returns that of all readers.

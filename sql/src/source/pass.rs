@@ -238,10 +238,10 @@ impl<'t> RecordCounter<'t> {
 }
 
 /// Returns what `each` makes of the pieces, in their order. It begins none after an error.
-fn in_parallel<T: Send>(
-    pieces: &[Piece],
+pub(super) fn in_parallel<P: Sync, T: Send>(
+    pieces: &[P],
     threads: NonZeroUsize,
-    each: &(dyn Fn(&Piece) -> Result<T, EngineError> + Sync),
+    each: &(dyn Fn(&P) -> Result<T, EngineError> + Sync),
 ) -> Vec<Result<T, EngineError>> {
     let next = AtomicUsize::new(0);
     let work = || {

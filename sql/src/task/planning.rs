@@ -12,12 +12,14 @@ use vivat_shared::table_remark::{TableRemark, Topic};
 use super::doubts::{Doubts, is_wrong_name};
 use super::guessed_columns::guessed_columns;
 use super::load::{LoadPlan, try_logical};
+use super::merge_check::MergeCheck;
+use super::rewritten::open_rewritten;
 use super::stored_plan::StoredPlan;
 use super::survey::{Surveyor, Unplanned};
 use crate::as_written::{AsWritten, Next, declare_types};
 use crate::choices::{Samples, Switches};
 use crate::delta;
-use crate::dialect::syntax::{SqlError, TARGET, with_empty_input};
+use crate::dialect::syntax::{SqlError, with_empty_input};
 use crate::dialect::text_values::TextUses;
 use crate::differences::forget_notes;
 use crate::errors::unknown_column;
@@ -110,8 +112,12 @@ pub(super) fn plan(
     let lacking = script
         .merges()
         .then(|| LackingFiles::from_samples(&planner.tables));
-    let (plan_inputs, stages) = planner.plan(wanted.parts)?;
-    if let Some(lacking) = &lacking {
+    let (mut plan_inputs, mut stages) = planner.plan(wanted.parts)?;
+    if let Some(lacking) = &lacking
+        && planner.check_query_of_merge(lacking, &stages)? == Next::ReadAllValues
+    {
+        planner.doubts.doubts_all = true;
+        (plan_inputs, stages) = planner.plan(wanted.parts)?;
         planner.check_query_of_merge(lacking, &stages)?;
     }
     let mut report = planner.report(plan_inputs, &stages)?;
@@ -122,27 +128,6 @@ pub(super) fn plan(
         report.source = Some(load.report()?);
     }
     Ok((report, stages))
-}
-
-/// Reads the newest version, also in a later plan: no commit could build on an older one.
-fn open_rewritten(
-    script: &Script,
-    log: WholeInput,
-    task: &PlanTask<'_>,
-    runtime: &TaskRuntime<'_>,
-) -> Result<RewrittenTable, EngineError> {
-    let settings = script
-        .settings(TARGET)
-        .map_err(|problem| SqlError::new(&problem))?;
-    let inspection = runtime.inspection(task.threads);
-    let table = InspectedInput::new(
-        (TARGET.to_owned(), log),
-        settings,
-        &mut Versions::default(),
-        inspection,
-    )?;
-    RewrittenTable::new(table.planned()?, task.basis.slot_bytes)
-        .ok_or_else(|| SqlError::new("the output is no Delta table").into())
 }
 
 /// A plan attempt, once it has the samples of its tables.
@@ -341,13 +326,22 @@ impl Planner<'_> {
         &self,
         lacking: &LackingFiles,
         stages: &Stages,
-    ) -> Result<(), EngineError> {
+    ) -> Result<Next, EngineError> {
         // A load without new files has no tables.
         let (Some(logical), Some(stages)) = (self.logical()?, &stages.merge) else {
-            return Ok(());
+            return Ok(Next::GoOn);
         };
-        lacking.check(logical.query(), &self.target_columns()?, &stages.merge)?;
-        strict::check(logical.query()).map_err(|error| self.runtime.error(&error))
+        let check = MergeCheck {
+            script: self.script,
+            runtime: self.runtime,
+            inspection: self.runtime.inspection(self.task.threads),
+            tables: &self.tables,
+            inputs: self.inputs()?,
+            merge: &stages.merge,
+        };
+        let next = check.run(lacking, &logical, &self.target_columns()?)?;
+        strict::check(logical.query()).map_err(|error| self.runtime.error(&error))?;
+        Ok(next)
     }
 
     /// Returns `None` unless the query reads the source of a load.

@@ -27,6 +27,14 @@ const TEXT_COLUMNS: [&str; 4] = [
 #[serde(rename_all = "camelCase")]
 struct Action {
     commit_info: Option<Value>,
+    add: Option<AddedFile>,
+}
+
+#[derive(Deserialize)]
+struct AddedFile {
+    /// JSON within a text.
+    #[serde(default)]
+    stats: Value,
 }
 
 /// Reads the newest `limit` commits of an input, and returns the newest first.
@@ -103,6 +111,24 @@ pub(crate) fn commit_infos(
         infos.push(commit_info(whole)?);
     }
     Ok(infos)
+}
+
+/// Returns the greatest value that an integer column had in version 0. Returns `None` if the log
+/// has lost that commit, or has no statistics of the column.
+pub(crate) fn first_maximum(log: &WholeInput, column: &str) -> Result<Option<i64>, EngineError> {
+    let Some((0, commit)) = commits(log)?.pop() else {
+        return Ok(None);
+    };
+    let lines = commit.bytes(0..commit.file.bytes)?;
+    let maximum = |action: Action| {
+        let stats: Value = serde_json::from_str(action.add?.stats.as_str()?).ok()?;
+        stats["maxValues"][column].as_i64()
+    };
+    Ok(serde_json::Deserializer::from_slice(&lines)
+        .into_iter::<Action>()
+        .map_while(Result::ok)
+        .filter_map(maximum)
+        .max())
 }
 
 fn commit_info(commit: &WholeFile) -> Result<Value, EngineError> {

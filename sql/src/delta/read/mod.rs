@@ -35,7 +35,7 @@ use crate::types::{conform, ipc};
 pub(crate) use self::bounds::Bounds;
 pub(crate) use self::columns::Mapping;
 pub(crate) use self::deletions::Deletions;
-pub(crate) use self::history::{commit_infos, commits, history};
+pub(crate) use self::history::{commit_infos, commits, first_maximum, history};
 
 /// The largest object of the common stores. A plan cuts a file by the size that the log states.
 const FILE_BYTES_MAX: u64 = 5 << 40;

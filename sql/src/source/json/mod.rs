@@ -2,6 +2,7 @@
 //! field whose values are of different kinds is text, with objects and arrays as JSON.
 
 mod builders;
+mod presence;
 mod shapes;
 
 use vivat_engine::json_object::{self, NoObject};
@@ -11,6 +12,8 @@ use vivat_shared::details::Observations;
 use vivat_shared::passed_over::PassedOver;
 
 use self::builders::Objects;
+pub(crate) use self::presence::Presence;
+pub(super) use self::presence::find_fields;
 pub(super) use self::shapes::Object;
 use super::text::Batches;
 

@@ -13,6 +13,8 @@
 
 mod run;
 
+use std::sync::Arc;
+
 use datafusion::common::{Result, plan_err};
 use vivat_shared::limits::STAGES_MAX;
 use vivat_shared::stage::StageInput;
@@ -44,7 +46,7 @@ pub(crate) enum Phase {
 /// A merge, and the numbers of the stages whose outputs it reads.
 #[derive(Debug)]
 pub(crate) struct MergeStages {
-    pub(crate) merge: Merge,
+    pub(crate) merge: Arc<Merge>,
     changes: u32,
     /// Its output has one more partition than `key_partitions`, for the range of the keys.
     change_keys: u32,
@@ -112,7 +114,7 @@ impl MergeStages {
             Division::None,
         );
         Ok(Self {
-            merge,
+            merge: Arc::new(merge),
             changes,
             change_keys,
             old_keys,

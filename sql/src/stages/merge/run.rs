@@ -67,12 +67,12 @@ impl<'t> MergeTask<'t> {
         let mut marked = self.marks(task).await?.remove(&task).unwrap_or_default();
         let changes = self.changes()?;
         let columns = no_rows(changes.schema());
+        let merge = self.stages.merge.clone();
         let kept = changes.map(move |batch| {
             let batch = batch?;
-            Ok(filter_record_batch(
-                &batch,
-                &not(&marked.next_rows(batch.num_rows()))?,
-            )?)
+            let kept = filter_record_batch(&batch, &not(&marked.next_rows(batch.num_rows()))?)?;
+            merge.check_winners(&kept)?;
+            Ok(kept)
         });
         Ok(resumed(&columns, Vec::new(), kept))
     }
@@ -101,6 +101,29 @@ impl<'t> MergeTask<'t> {
         range.into_conditions()
     }
 
+    /// Returns the position up to which a snapshot is the table's first. For a new table, the
+    /// partition of the range has the rows that tell it.
+    async fn first_lsn(&self) -> Result<Option<i64>> {
+        let MergeStages {
+            merge,
+            change_keys,
+            key_partitions,
+            ..
+        } = self.stages;
+        if merge.old.is_some() || !merge.keys.has_messages() {
+            return Ok(merge.first_lsn);
+        }
+        let mut rows = self
+            .read_partition(*change_keys, *key_partitions, merge.keys.schema.clone())
+            .await?;
+        let mut lowest = None;
+        while let Some(batch) = rows.try_next().await? {
+            let first = merge.keys.first_snapshot(&merge.keys.decode(batch))?;
+            lowest = first.map(|(lsn, _)| lsn).into_iter().chain(lowest).min();
+        }
+        Ok(lowest)
+    }
+
     async fn write_change_keys(&self, writer: &mut Writer<impl Write>) -> Result<u64> {
         let merge = &self.stages.merge;
         let mut range = KeyRange::new(&merge.keys)?;
@@ -112,6 +135,11 @@ impl<'t> MergeTask<'t> {
         while let Some(batch) = changes.try_next().await? {
             let keys = merge.keys_of_changes(&batch, next)?;
             range.add(&keys)?;
+            if merge.old.is_none()
+                && let Some((_, row)) = merge.keys.first_snapshot(&keys)?
+            {
+                writer.write_into(keys.batch.slice(row, 1), &[self.stages.key_partitions])?;
+            }
             next.row += self.write_keys(keys, writer)?;
         }
 
@@ -221,12 +249,14 @@ impl<'t> MergeTask<'t> {
             Some(stage) => local.indexes(stage, own.clone()).await?,
             None => Vec::new(),
         };
+        let first_lsn = self.first_lsn().await?;
         let mut out = MarkWriter::new(stages, writer);
 
         for group in self.groups(&change_keys, own) {
             // The name tells the monitor what needs the memory.
             let memory = MemoryConsumer::new("MergeJoin").register(local.context.memory_pool());
             let mut matcher = Matcher::new(&stages.merge.keys)?;
+            matcher.set_first_lsn(first_lsn);
             let mut changes = self.read_group(&change_keys, &group)?;
             while let Some(keys) = changes.try_next().await? {
                 out.write(&matcher.add_changes(&keys)?)?;
@@ -243,9 +273,6 @@ impl<'t> MergeTask<'t> {
             let mut old = self.read_group(&old_keys, &group)?;
             while let Some(keys) = old.try_next().await? {
                 out.write(&matcher.remove_old(&keys)?)?;
-            }
-            if let Some(disagreement) = matcher.into_disagreement() {
-                local.access.notes.tell(&disagreement);
             }
         }
         Ok(out.rows)
