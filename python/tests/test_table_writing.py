@@ -177,7 +177,7 @@ def test_too_many_partitions_fail_by_the_name_of_the_column() -> None:
 def test_csv_is_parsed_as_the_types_of_the_table() -> None:
     kinds = {"n": pa.int32(), "zip": pa.string(), "price": pa.decimal128(6, 2), "ok": pa.bool_()}
     DeltaTable.create("lake", pa.schema({**kinds, "x": pa.float64(), "note": pa.string()}))
-    Path("in.csv").write_text("N,code,price,ok,x\n1.0,1.50,7,1,\n02,1e3,0.250,False,NA\n")
+    Path("in.csv").write_text("N,code,price,ok,x\n1.0,1.50,7,1,\n2e0,1e3,0.250,False,NA\n")
     query = "select n, code as zip, price, ok, x from 'in.csv' where coalesce(x, 0) < 1"
     vivat.write_sql(query, "lake", "delta", append=True)
     assert [tuple(row.values()) for row in of_deltalake()] == [
