@@ -24,10 +24,11 @@ pub enum ClusterCommand {
     /// All masters
     #[command(after_help = "Example:\n  vivat cluster members -o wide")]
     Members,
-    /// Compare the masters' states; exits with 0 if they are equal at the same index
+    /// Compare the masters' states; exits with 0 if all answer, and are equal at one index
     #[command(
         after_help = "Example:\n  vivat cluster check && echo all the same\n\n\
-        Exit codes: 1 the states differ, 5 fewer than two masters can be compared now."
+        Exit codes: 1 the states differ or a master is unreachable, 5 fewer than two masters can \
+        be compared now."
     )]
     Check,
     /// Let a new master take the place of one whose disk is lost
@@ -187,15 +188,19 @@ pub enum SnapshotCommand {
         The file has everything that was acknowledged before, except the blocks of datasets, \
         which are on the workers. Keep it like a password: whoever has it can read the cluster's \
         values.\n\
-        Exit codes: 4 a master runs in --dir; 5 there is no leader."
+        Exit codes: 4 FILE is no older backup of this cluster, or a master runs in --dir; \
+        5 there is no leader."
     )]
     Save {
-        /// The file; an existing one is replaced when the new one is complete
+        /// The file; an older backup of this cluster is replaced when the new one is complete
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// Read the directory of a stopped master instead of asking a cluster
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
+        /// Replace FILE, whatever it holds
+        #[arg(long)]
+        overwrite: bool,
     },
     /// Turn an empty directory into the first master of a cluster that continues from a backup
     #[command(after_help = "Example:\n  \

@@ -120,7 +120,7 @@ pub struct RunArgs {
     /// The due time; without an offset it is in the schedule's zone [default: now]
     #[arg(long, value_name = "TIME")]
     pub due: Option<String>,
-    /// Run nothing, but take that time off the list of gaps; without --due, all of them
+    /// Run nothing, but drop that gap, or let that time append again; without --due, drop all gaps
     #[arg(long, conflicts_with = "wait")]
     pub dismiss: bool,
     /// Wait until the job ends; the exit code gives its outcome

@@ -126,7 +126,7 @@ def test_put_warns_of_names_and_times_that_mislead(masters: Masters) -> None:
     when = ("--cron=0,1 0 1 1 *", "--zone=Asia/Tokyo")
     put = masters.json("schedule", "put", "odd", *when, "--", *job, "--output={due:%F}/{due:HH}")
     masters.run("schedule", "rm", "odd", "--yes")
-    kinds = {"output-exists", "no-placeholder", "fixed-inputs", "skipped-times", "day-in-utc"}
+    kinds = {"output-exists", "no-placeholder", "fixed-inputs", "day-in-utc"}
     assert kinds <= {remark["kind"] for remark in put["remarks"]}
 
 
@@ -279,3 +279,25 @@ def test_failed_time_is_a_gap_until_its_repeat_which_appends_once(masters: Maste
         assert "rows again" in masters.run(*twice, exit=CONFLICT).stderr
     assert column("days", "id") == [7]
     masters.run("schedule", "rm", "days", "--yes")
+
+
+def test_day_is_appended_once_however_its_time_is_typed(masters: Masters) -> None:
+    query = ("sql", "select {due:%d} as day", "--output=once", *DELTA)
+    masters.run("schedule", "put", "once", "--cron=0 3 1 1 *", "--", *query)
+    run = ("schedule", "run", "once")
+    masters.run(*run, "--due=2020-01-01T03:00", "--wait")
+    refusal = masters.run(*run, "--due=2020-01-01T03:00", exit=CONFLICT).stderr
+    assert column("once", "day") == [1]
+    advice = refusal.split("`vivat ")[1].split("`")[0]
+    masters.run(*shlex.split(advice))
+    masters.run(*run, "--due=2020-01-01T03:00", "--wait")
+    assert column("once", "day") == [1, 1]
+
+    query = ("sql", "select {due:%Y} as year", "--output=years", *DELTA)
+    masters.run("schedule", "put", "once", "--cron=0 3 1 1 *", "--", *query)
+    job = masters.json(*run, "--due=2021-01-01", "--wait")
+    assert job["schedule"]["due"] == "2021-01-01T03:00:00Z"
+    for typed in ("2021-01-01T03:00", "2021-01-01", "2021-07-01"):
+        assert "rows again" in masters.run(*run, f"--due={typed}", exit=CONFLICT).stderr
+    assert column("years", "year") == [2021]
+    masters.run("schedule", "rm", "once", "--yes")

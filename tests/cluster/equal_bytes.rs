@@ -91,7 +91,11 @@ const WORKLOADS: &[Workload] = &[
         &["tera.bin"],
         &["--format", "fixed:100", "-p", "key-bytes=10"],
     ),
-    workload("validate-sort", &["keys.txt"], &[]),
+    workload(
+        "validate-sort",
+        &["keys.txt"],
+        &["-p", "must-be-sorted=false"],
+    ),
     workload(
         "exec",
         &["words.txt"],

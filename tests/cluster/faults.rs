@@ -12,8 +12,8 @@ use crate::harness::{Cluster, DEADLINE, HeldTasks, Job, JobView, Shape, describe
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const INPUT_BYTES: usize = 64 * 1024;
 const LARGE_INPUT_BYTES: usize = 2 * 1024 * 1024;
-/// The exit code of `cluster check` if the masters' states differ.
-const EXIT_DIFFERENT: i32 = 1;
+/// The error of `cluster check` if the masters' states differ.
+const STATES_DIFFER: &str = "states-differ";
 
 /// Three masters and three workers, so that one of each may fail.
 pub const SHAPE: Shape = Shape {
@@ -145,9 +145,9 @@ pub fn assert_sound(cluster: &Cluster) {
 pub fn assert_agree(cluster: &Cluster) {
     poll_until(cluster, "all masters compared by `cluster check`", || {
         let output = cluster.vivat(&["cluster", "check", "-o", "json"]);
-        let code = output.status.code();
-        assert_ne!(code, Some(EXIT_DIFFERENT), "S8: {}", describe(&output));
-        if code != Some(0) {
+        let described = describe(&output);
+        assert!(!described.contains(STATES_DIFFER), "S8: {described}");
+        if !output.status.success() {
             return false;
         }
         let report = parse(&output);

@@ -60,7 +60,9 @@ fn older_copy_of_a_disk_is_refused_and_its_master_reported_until_replaced() {
     assert_eq!(health.status.code(), Some(0), "{}", describe(&health));
     assert_eq!(health.stdout, b"ok\n", "{}", describe(&health));
     let warning = format!("seat {seat} has not followed for");
-    for output in [health, cluster.vivat(&["cluster", "check"])] {
+    let check = cluster.vivat(&["cluster", "check"]);
+    assert_eq!(check.status.code(), Some(1), "{}", describe(&check));
+    for output in [health, check] {
         assert!(
             describe(&output).contains(&warning),
             "{}",

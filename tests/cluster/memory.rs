@@ -104,7 +104,7 @@ impl Bench {
     /// What `validate-sort` reports about the input, one value per line.
     fn report(&self, input: &str, out: &str) -> Vec<String> {
         let args = ["validate-sort", input, "--output", out, "--reducers", "1"];
-        self.run(&args);
+        self.run(&[&args[..], &["-p", "must-be-sorted=false"]].concat());
         let part = self.cluster.path(out).join("part-00000");
         let text = fs::read_to_string(part).expect("a report is one part");
         text.lines().map(str::to_owned).collect()

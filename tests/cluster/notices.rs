@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::each::write;
+use crate::each_cluster::run;
 use crate::exec_contained::has_landlock;
 use crate::harness::{Cluster, Extras, Job, Shape};
 
@@ -112,6 +114,22 @@ fn end_of_a_job_is_reported_under_one_id_although_the_leader_dies() {
     );
     assert!(view.0["notify"]["tries"].as_u64() >= Some(3), "{}", view.0);
     cluster.assert_serves_another_job();
+}
+
+#[test]
+fn job_that_has_left_out_inputs_is_not_reported_as_a_success() {
+    let listener = Listener::start(&[]);
+    let cluster = Cluster::start(Shape::ONE_MASTER);
+    write(cluster.dir(), "in/a", "fine\n");
+    for (second, exit, state, failed) in [("fine\n", 0, "succeeded", 0), ("bad\n", 8, "partial", 1)]
+    {
+        write(cluster.dir(), "in/b", second);
+        let flags = format!("--keep-going --max-attempts 1 --notify {}", listener.url);
+        run(&cluster, &format!("each in {flags} -- grep fine"), exit);
+        let told = listener.next();
+        assert_eq!(told["state"], state, "{told}");
+        assert_eq!(told["failed_inputs"], failed, "{told}");
+    }
 }
 
 /// Bash can open a connection without another program. The event says whether the command could

@@ -60,6 +60,43 @@ fn assert_fails(cluster: &Cluster, id: &str, reason: &str) {
 }
 
 #[test]
+fn backup_replaces_only_one_that_it_includes() {
+    let shape = Shape {
+        workers: 0,
+        ..Shape::ONE_MASTER
+    };
+    let mut cluster = Cluster::start(shape);
+    let save = |cluster: &Cluster, file: &str, exit| {
+        let before = fs::read(cluster.path(file)).ok();
+        run(cluster, &format!("cluster snapshot save {file}"), exit);
+        let is_kept = fs::read(cluster.path(file)).ok() == before;
+        assert_eq!(is_kept, exit != 0, "{file}");
+    };
+    write(cluster.dir(), "notes", "my notes");
+    write(cluster.dir(), BACKUP, "");
+    save(&cluster, "notes", 4);
+    for file in [BACKUP, BACKUP, "later"] {
+        run(&cluster, "value put name value", 0);
+        save(&cluster, file, 0);
+    }
+
+    let other = Cluster::start(shape);
+    let foreign = cluster.path(BACKUP).display().to_string();
+    save(&other, &foreign, 4);
+
+    // The restored cluster soon has more entries than the later backup, but not the same.
+    restore(&mut cluster);
+    for number in 0..5 {
+        run(&cluster, &format!("value put name {number}"), 0);
+    }
+    save(&cluster, "later", 4);
+    save(&cluster, BACKUP, 0);
+    run(&cluster, "cluster snapshot save notes --overwrite", 0);
+    run(&cluster, "value put name last", 0);
+    save(&cluster, "notes", 0);
+}
+
+#[test]
 fn jobs_of_a_backup_commit_once_and_new_ones_are_not_taken_for_their_namesakes() {
     let mut cluster = Cluster::start(Shape {
         workers: 0,

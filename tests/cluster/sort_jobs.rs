@@ -250,8 +250,18 @@ fn sort_runs_on_the_cluster_inside_the_command() {
     .concat();
     let sorted = vivat(cluster.dir(), None, &sorted);
     assert!(sorted.status.success(), "{}", describe(&sorted));
-    let report = |input: &str| {
-        let args = [&["run", "validate-sort", input], &format[..]].concat();
+    for mode in [&[][..], &["--sequential"]] {
+        let args = [&["run", "validate-sort", "data.bin"], &format[..], mode].concat();
+        let output = vivat(cluster.dir(), None, &args);
+        assert_eq!(output.status.code(), Some(1), "{}", describe(&output));
+        assert!(
+            describe(&output).contains("out of order"),
+            "{}",
+            describe(&output)
+        );
+    }
+    let report = |input: &str, flags: &[&str]| {
+        let args = [&["run", "validate-sort", input], &format[..], flags].concat();
         let output = vivat(cluster.dir(), None, &args);
         assert!(output.status.success(), "{}", describe(&output));
         let text = String::from_utf8(output.stdout).expect("a report is text");
@@ -259,7 +269,8 @@ fn sort_runs_on_the_cluster_inside_the_command() {
         let lines = lines.map(|(name, value)| (name.to_owned(), value.to_owned()));
         lines.collect::<std::collections::BTreeMap<_, _>>()
     };
-    let (before, after) = (report("data.bin"), report("sorted/part-*"));
+    let before = report("data.bin", &["-p", "must-be-sorted=false"]);
+    let after = report("sorted/part-*", &[]);
     assert_eq!(before["checksum"], after["checksum"]);
     assert_eq!(after["records"], "1000");
     assert_eq!(after["out-of-order"], "0");

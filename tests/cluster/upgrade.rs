@@ -12,7 +12,7 @@ use crate::harness::{Cluster, Extras, JobView, Setup, Status, command_of, descri
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The level of the tested binary.
-pub const LEVEL: u64 = 6;
+pub const LEVEL: u64 = 7;
 /// The last release, and the highest level that it reads.
 const RELEASE: &str = "0.7.0";
 const RELEASE_LEVEL: u64 = 6;

@@ -44,11 +44,16 @@ fn a_new_backup_takes_the_place_of_the_oldest_alone() {
     for day in 1..=4 {
         fs::write(dir.path().join(old(day)), "old").unwrap();
     }
-    fs::write(dir.path().join("new"), "new").unwrap();
+    fs::write(dir.path().join("latest"), "new").unwrap();
     if run("vivat-backup", "keep", dir.path(), &[("KEEP", "3")]).is_none() {
         return;
     }
-    let left = names(dir.path());
+    let mut left = names(dir.path());
+    assert_eq!(
+        left.remove(0),
+        "latest",
+        "the next backup is compared with it"
+    );
     assert_eq!(left.len(), 3, "{left:?}");
     assert_eq!(left[..2], [old(3), old(4)]);
     let new = fs::read_to_string(dir.path().join(&left[2])).unwrap();

@@ -4,7 +4,10 @@
 //! and at the recent multiples of 64. Masters may be at different entries, so the command compares
 //! them at the highest index for which every responding master still has a hash.
 //!
-//! The command exits with 5 (try again later) if fewer than two masters respond, if a responding
+//! The command exits with 1 if the states differ, or if the cluster works without one of its
+//! masters, which may have any state.
+//!
+//! It exits with 5 (try again later) if fewer than two masters respond, if a responding
 //! master does not follow the leader, or if one is so new or so far behind that it shares no index
 //! with the others. It names workers that are not healthy, but they do not change the exit code.
 
@@ -65,21 +68,22 @@ fn check_masters(app: &App, view: &ClusterView, nodes: Option<&[NodeView]>) -> R
         Comparison::Apart => return Err(apart()),
     };
     print(app, view, nodes, index, equal)?;
-    if equal {
-        for master in view.masters.iter().filter(|master| !master.reachable) {
-            app.note(&format!(
-                "seat {} was not compared: it did not answer",
-                master.seat.0
-            ));
-        }
-        cluster::warn(app, view);
-        let mut stragglers = view.masters.iter().filter(|master| master.reachable);
-        return match stragglers.find(|master| master.not_following.is_some()) {
-            Some(master) => Err(not_following(master)),
-            None => Ok(()),
-        };
+    if !equal {
+        return Err(different(index));
     }
-    Err(different(index))
+    cluster::warn(app, view);
+    check_presence(&view.masters)
+}
+
+/// Checks that all masters answer and follow the leader.
+fn check_presence(masters: &[MasterView]) -> Result<(), Failure> {
+    if let Some(master) = masters.iter().find(|master| !master.reachable) {
+        return Err(unreachable(master));
+    }
+    match masters.iter().find(|master| master.not_following.is_some()) {
+        Some(master) => Err(not_following(master)),
+        None => Ok(()),
+    }
 }
 
 fn compare(masters: &[MasterView]) -> Comparison {
@@ -192,6 +196,18 @@ fn apart() -> Failure {
     .hint("try again when the last one has caught up: `vivat cluster members`")
 }
 
+fn unreachable(master: &MasterView) -> Failure {
+    let seat = master.seat.0;
+    Failure::new(
+        "master-unreachable",
+        exit::FAILED,
+        format!("seat {seat} did not answer, and was not compared; the others are equal"),
+    )
+    .hint(format!(
+        "start that master; if its disk is lost, type `vivat cluster replace {seat}`"
+    ))
+}
+
 fn not_following(master: &MasterView) -> Failure {
     let seat = master.seat.0;
     Failure::new(
@@ -275,6 +291,14 @@ mod tests {
             compare(&[first, silent(1), silent(2)]),
             Comparison::TooFew(1)
         );
+    }
+
+    #[test]
+    fn a_silent_master_fails_the_check_although_the_others_are_equal() {
+        let mut all = vec![master(0, &[(64, 1)]), master(1, &[(64, 1)])];
+        assert!(check_presence(&all).is_ok());
+        all.push(silent(2));
+        assert_eq!(check_presence(&all).unwrap_err().exit, exit::FAILED);
     }
 
     #[test]

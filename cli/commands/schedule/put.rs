@@ -138,22 +138,10 @@ async fn note_notify(app: &App, client: &LeaderClient, job: &JobSpec) {
 
 /// Warns of placeholders that may select other rows than the user expects.
 fn note_times(app: &App, schedule: &ScheduleView, placeholders: &Placeholders) {
-    let remark = |kind, text: &str| {
-        let text = text.to_owned();
-        app.note_own(Remark { kind, text });
-    };
-    let may_skip = schedule.missed == Missed::Last && matches!(schedule.trigger, Trigger::Cron(_));
-    if may_skip && placeholders.has("{previous") {
-        remark(
-            "skipped-times",
-            "an outage skips due times; with --missed all, each period gets its own run",
-        );
-    }
     if schedule.zone != "UTC" && (placeholders.has("{due}") || placeholders.has("{previous}")) {
-        remark(
-            "day-in-utc",
-            "SQL takes the day of '{due}' in UTC; the local day is '{due:%F}'",
-        );
+        let text = "SQL takes the day of '{due}' in UTC; the local day is '{due:%F}'".to_owned();
+        let kind = "day-in-utc";
+        app.note_own(Remark { kind, text });
     }
 }
 

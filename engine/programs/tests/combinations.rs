@@ -119,7 +119,7 @@ const SORTS: &[Workload] = &[
     )
     .of(InputFormat::Csv),
     Workload::text("sort", &[("key-bytes", "10")], &["tera"]).of(InputFormat::Fixed(100)),
-    Workload::text("validate-sort", &[], WORDS),
+    Workload::text("validate-sort", &[("must-be-sorted", "false")], WORDS),
 ];
 
 #[test]

@@ -122,6 +122,7 @@ impl Job {
     }
 
     fn report(&self, parameters: &[(&str, &str)]) -> BTreeMap<String, String> {
+        let parameters = &[parameters, &[("must-be-sorted", "false")]].concat();
         let found = self.run("validate-sort", parameters, 3).whole();
         assert_eq!(
             String::from_utf8(found.clone()).unwrap(),

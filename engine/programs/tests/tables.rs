@@ -176,7 +176,10 @@ fn repeated_header_is_a_record_for_no_program() {
         ("linear-predict", &predict[..]),
         ("sort", &[][..]),
         ("sort", &[("csv-column", "y"), ("reverse", "true")][..]),
-        ("validate-sort", &[("csv-column", "y")][..]),
+        (
+            "validate-sort",
+            &[("csv-column", "y"), ("must-be-sorted", "false")][..],
+        ),
     ] {
         let expected = text_of(&once, program, parameters);
         assert_eq!(text_of(&again, program, parameters), expected, "{program}");

@@ -61,7 +61,7 @@ fn checksum_of_files_is_that_of_the_table_that_they_are_sorted_to() {
     let sorted = given(&months, "sort", &[]);
     let sorted = Inputs::named(InputFormat::Csv, &[("sorted.csv", sorted.as_bytes())]);
     let report = |inputs: &Inputs| {
-        let report = given(inputs, "validate-sort", &[]);
+        let report = given(inputs, "validate-sort", &[("must-be-sorted", "false")]);
         let lines = report.lines().filter_map(|line| line.split_once('\t'));
         let lines = lines.map(|(name, value)| (name.to_owned(), value.to_owned()));
         lines.collect::<BTreeMap<String, String>>()

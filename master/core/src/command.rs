@@ -39,7 +39,7 @@ pub use batch::Batch;
 pub use data::{DataCommand, DatasetSeal};
 pub use event::Event;
 pub use leaving::{LeaveMode, LeaveRequest};
-pub use schedules::{Advance, Due, FilledJob, ScheduleCommand};
+pub use schedules::{Advance, Due, DueRange, FilledJob, ScheduleCommand};
 pub use seats::{Joining, SeatChange, SeatCommand};
 pub use sharing::ShareCommand;
 

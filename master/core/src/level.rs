@@ -62,6 +62,9 @@
 //! | 6 | 0.7.0 | a schedule remembers its gaps and stores, and a repeat appends nothing twice |
 //! | 6 | 0.7.0 | a schedule that stops notifies; a new one has another syntax |
 //! | 6 | 0.7.0 | a stage of a query may begin before its turn |
+//! | 7 | 0.8.0 | a schedule appends no time again that has succeeded, or that may have |
+//! | 7 | 0.8.0 | a skipped time that no run covers is a gap; so is a follower's run on a part |
+//! | 7 | 0.8.0 | a restored state knows the last entry of its backup |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!
@@ -93,9 +96,11 @@ impl Level {
     pub const V0_6: Self = Self(5);
     /// What release 0.7.0 added.
     pub const V0_7: Self = Self(6);
+    /// What release 0.8.0 added.
+    pub const V0_8: Self = Self(7);
 
     /// The newest level that this program reads and writes.
-    pub const NEWEST: Self = Self::V0_7;
+    pub const NEWEST: Self = Self::V0_8;
 
     /// Returns the first level whose masters all read this reason in the log and in snapshots.
     /// Below it, clients recognise the reason by the record's text.
@@ -119,6 +124,7 @@ impl Level {
             4 => "0.5.0",
             5 => "0.6.0",
             6 => "0.7.0",
+            7 => "0.8.0",
             _ => env!("CARGO_PKG_VERSION"),
         }
     }

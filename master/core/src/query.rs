@@ -11,8 +11,8 @@ use vivat_shared::attempt::{
 use vivat_shared::compat;
 use vivat_shared::dataset::{BlockSummary, Holder, LocatedBlock, ReplicatedBlock};
 use vivat_shared::details::{
-    Details, DownloadHolder, DownloadSource, JobOrigin, RestoredJob, ScheduleAlert, ScheduledRun,
-    SideFilePin,
+    Details, DownloadHolder, DownloadSource, Inputs, JobOrigin, RestoredJob, ScheduleAlert,
+    ScheduledRun, SideFilePin,
 };
 use vivat_shared::features::Feature;
 use vivat_shared::identity::Name;
@@ -171,6 +171,7 @@ fn all_have(state: &State, job: &Job, feature: Feature) -> bool {
 fn notify_work(state: &State, job: &Job, attempt: AttemptId) -> Option<Assignment> {
     let notice = job.notice.as_ref()?;
     let (live, _) = notice.live(job.id)?;
+    let inputs: Inputs = job.details().sums();
     let (reason, at_ms) = match &job.life {
         Life::Active(_) => {
             let reason = format!("the next run is overdue, because {} has not ended", job.id);
@@ -178,6 +179,10 @@ fn notify_work(state: &State, job: &Job, attempt: AttemptId) -> Option<Assignmen
         }
         Life::Ended(ended) => match &ended.end {
             JobEnd::Failed(failure) => (job.with_doubt(failure.describe(job.id)), ended.at_ms),
+            JobEnd::Succeeded if inputs.failed > 0 => {
+                let reason = format!("it has left out {} of its inputs", inputs.failed);
+                (reason, ended.at_ms)
+            }
             JobEnd::Succeeded | JobEnd::Cancelled => (job.with_doubt(String::new()), ended.at_ms),
         },
     };
@@ -197,6 +202,9 @@ fn notify_work(state: &State, job: &Job, attempt: AttemptId) -> Option<Assignmen
     let work = Work::Notify { notify, event };
     let mut details: Details = job.reported.lasting.all::<ScheduledRun>().collect();
     details.extend(job.reported.lasting.all::<ScheduleAlert>());
+    if inputs.failed > 0 {
+        details.add(&inputs);
+    }
     (live == attempt).then_some(Assignment {
         attempt,
         work,

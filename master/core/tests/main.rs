@@ -14,6 +14,7 @@ mod owner_slots;
 mod released;
 mod reliance;
 mod schedule_repeats;
+mod schedule_times;
 mod schedules;
 mod script;
 mod scripts;

@@ -15,7 +15,7 @@ use vivat_shared::schedule::ScheduleReport;
 
 use crate::script::Runner;
 
-const NOW: ClusterTime = ClusterTime {
+pub const NOW: ClusterTime = ClusterTime {
     earliest_ms: 0,
     latest_ms: 0,
 };
@@ -29,13 +29,13 @@ fn cluster(schedules: &[&str]) -> Runner {
     runner
 }
 
-fn report(runner: &Runner, name: &str) -> ScheduleReport {
+pub fn report(runner: &Runner, name: &str) -> ScheduleReport {
     let schedule = runner.state().schedules().get(name).expect("it was put");
     view::schedule(runner.state(), schedule, NOW)
 }
 
 /// Returns the window of each gap, in seconds, with a `!` if it cannot be repeated.
-fn gaps(runner: &Runner, name: &str) -> String {
+pub fn gaps(runner: &Runner, name: &str) -> String {
     let gaps = report(runner, name).gaps.into_iter().map(|gap| {
         let mark = if gap.refusal.is_some() { "!" } else { "" };
         format!(
@@ -70,7 +70,7 @@ fn lose_commit(runner: &mut Runner, job: &str) {
     runner.run("register alpha");
 }
 
-fn leave_out_inputs(runner: &mut Runner, job: &str) {
+pub fn leave_out_inputs(runner: &mut Runner, job: &str) {
     begin_commit(runner, job, 1, "left-out=2");
     runner.check(&format!("committed worker-1 {job}.0.0.commit-0.1"), "ended");
 }
@@ -118,7 +118,7 @@ fn repeat_continues_the_job_that_may_have_committed() {
 }
 
 #[test]
-fn advice_that_is_followed_twice_appends_once_but_a_whole_success_may_be_repeated() {
+fn advice_that_is_followed_twice_appends_once_but_level_6_repeats_a_whole_success() {
     let mut runner = cluster(&["a append={previous}"]);
     runner.check("wake a 10", "job-1, created");
     runner.check("cancel job-1", "ended");
@@ -256,7 +256,7 @@ fn time_within_a_gap_is_taken_for_a_mistake_and_a_follower_skips_no_time_silentl
     runner.check("run a 20 k", "job-3, created");
     runner.succeed("job-3", 1);
     runner.check("resume b 25", "done");
-    assert_eq!(gaps(&runner, "b"), "10-20");
+    assert_eq!(gaps(&runner, "b"), "0-10! 10-20");
 }
 
 #[test]

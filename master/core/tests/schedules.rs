@@ -340,7 +340,7 @@ fn failed_run_notifies_with_its_schedule() {
 #[test]
 fn run_that_leaves_out_inputs_has_failed_but_is_followed() {
     let mut runner = Runner::with_worker();
-    runner.check("put-schedule a reducers=1", "done");
+    runner.check("put-schedule a reducers=1 notify=http://hook", "done");
     runner.check("put-schedule b after=a", "done");
     runner.check("wake a 10", "job-1, created");
     runner.run("assign worker-1 job-1.0.0.plan-0");
@@ -350,6 +350,8 @@ fn run_that_leaves_out_inputs_has_failed_but_is_followed() {
     runner.run("assign worker-1 job-1.0.0.commit-0");
     runner.check("committed worker-1 job-1.0.0.commit-0.1", "job-1 ended");
     assert_eq!(runs(&runner, "a"), "10 failed");
+    runner.check("assign worker-1 job-1.0.0.notify-0", "granted to");
+    runner.check("work job-1.0.0.notify-0.1", "left out 2 of its inputs");
     assert_eq!(counts(&runner, 10).failed, 1);
     runner.check("wake b 10", "job-2, created");
 }

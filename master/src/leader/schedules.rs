@@ -34,11 +34,11 @@ use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use vivat_core::State;
 use vivat_core::blocked_runs::Waits;
 use vivat_core::command::{Command, FilledJob, Reply, ScheduleCommand};
 use vivat_core::schedules::{ClusterTime, Syntax, next_command};
 use vivat_core::state::Schedule;
+use vivat_core::{Level, State};
 use vivat_shared::binary;
 use vivat_shared::limits::{JOB_SPEC_BYTES_MAX, SUBMISSION_BYTES_MAX};
 use vivat_shared::schedule::{ScheduleSpec, Trigger};
@@ -253,12 +253,13 @@ async fn pass(leader: &Leader) -> Duration {
             .map(|schedule| (Arc::clone(schedule), Template::stored(state, schedule)))
             .collect()
     });
+    let level = raft.level();
     // Counting the missed times of a long outage takes milliseconds for each schedule.
     let planning = raft.environment().threads.run(move || {
         awake
             .iter()
             .filter_map(|(schedule, template)| {
-                let command = plan(schedule, template, now_ms)?;
+                let command = plan(schedule, template, level, now_ms)?;
                 let name = schedule.spec.name.clone();
                 let due_ms = if let ScheduleCommand::Fire { due, .. } = &command {
                     Some(due.at_ms)
@@ -293,9 +294,14 @@ async fn pass(leader: &Leader) -> Duration {
     }
 }
 
-fn plan(schedule: &Schedule, template: &Template, now_ms: u64) -> Option<ScheduleCommand> {
+fn plan(
+    schedule: &Schedule,
+    template: &Template,
+    level: Level,
+    now_ms: u64,
+) -> Option<ScheduleCommand> {
     let command = match template.cron() {
-        Ok(cron) => next_command(schedule, &cron, now_ms, &|due| template.fill(due))?,
+        Ok(cron) => next_command(schedule, &cron, level, now_ms, &|due| template.fill(due))?,
         // Another release has accepted it, for example with a newer zone.
         Err(error) => ScheduleCommand::Pause {
             reason: format!("the leader cannot read it: {error}"),

@@ -64,6 +64,72 @@ pub struct Restored {
     pub index: u64,
 }
 
+/// The place of a backup in the history of its cluster. Each restore begins a new branch of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Position {
+    /// The cluster.
+    pub cluster_id: ClusterId,
+    /// The last log entry that the backup covers.
+    pub index: u64,
+    /// How often the cluster had been restored.
+    restores: u64,
+    /// The last entry before the latest restore; 0 if unknown.
+    restored_index: u64,
+}
+
+impl Position {
+    /// Reads the position of a backup. Returns `None` for any other file. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the backup is damaged, or from a later release.
+    pub fn from_file(path: &Path) -> Result<Option<Self>, BackupError> {
+        if !snapshot_file::has_header(path) {
+            return Ok(None);
+        }
+        let stored = snapshot_file::read(path).map_err(BackupError::storage(path))?;
+        Self::from_stored(path, &stored).map(Some)
+    }
+
+    /// Reads the position of a backup that is to become the file `path`. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`Self::from_file`].
+    pub fn from_content(path: &Path, content: Vec<u8>) -> Result<Self, BackupError> {
+        let stored =
+            snapshot_file::parse(path, 0, content.into()).map_err(BackupError::storage(path))?;
+        Self::from_stored(path, &stored)
+    }
+
+    fn from_stored(path: &Path, stored: &StoredSnapshot) -> Result<Self, BackupError> {
+        let (state, meta) = state_of(path, stored)?;
+        let cluster_id = state.cluster().ok_or_else(|| BackupError::Nothing {
+            path: path.to_owned(),
+        })?;
+        let term = meta.last_log_id.map_or(0, |last| last.leader_id.term);
+        Ok(Self {
+            cluster_id,
+            index: state.applied_index(),
+            restores: term / TERMS_SKIPPED,
+            restored_index: state.restored_index(),
+        })
+    }
+
+    /// Returns true if this backup has all entries that another one has.
+    #[must_use]
+    pub fn includes(&self, other: &Self) -> bool {
+        let is_same_branch =
+            other.restores == self.restores && other.restored_index == self.restored_index;
+        let is_included = if is_same_branch {
+            other.index <= self.index
+        } else {
+            other.restores + 1 == self.restores && other.index <= self.restored_index
+        };
+        self.cluster_id == other.cluster_id && is_included
+    }
+}
+
 /// Why a backup was not made or not restored.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {

@@ -6,6 +6,7 @@
 //! snapshot exists, and it covers everything that was purged from the log because of it.
 
 use std::fs;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -174,7 +175,18 @@ pub fn read(path: &Path) -> Result<StoredSnapshot, StorageError> {
     parse(path, 0, bytes.into())
 }
 
-fn parse(path: &Path, index: u64, bytes: Bytes) -> Result<StoredSnapshot, StorageError> {
+/// Returns true if a path is a regular file that begins like a snapshot. It reads no further.
+#[must_use]
+pub fn has_header(path: &Path) -> bool {
+    let mut start = [0; MAGIC.len()];
+    // Opening a pipe would block.
+    path.is_file()
+        && fs::File::open(path).is_ok_and(|mut file| file.read_exact(&mut start).is_ok())
+        && start == *MAGIC
+}
+
+/// Checks and divides the content of the file `path`.
+pub(crate) fn parse(path: &Path, index: u64, bytes: Bytes) -> Result<StoredSnapshot, StorageError> {
     let damaged = |problem: &str| StorageError::Damaged {
         what: "snapshot",
         path: path.to_owned(),

@@ -10,10 +10,11 @@ use vivat_engine::EngineError;
 use vivat_files::remote::RemoteError;
 use vivat_shared::attempt::Outcome;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{ScheduleAlert, ScheduledRun};
+use vivat_shared::details::{Inputs, ScheduleAlert, ScheduledRun};
 use vivat_shared::masking::masked;
 use vivat_shared::notify::{JobEvent, Notify};
 use vivat_shared::shown::with_sources;
+use vivat_shared::view::JobState;
 
 use crate::attempt::{Attempt, Fault};
 
@@ -33,6 +34,8 @@ struct Message<'t> {
     /// Milliseconds since 1970.
     at: u64,
     output: &'t str,
+    /// The inputs that `--keep-going` has left out.
+    failed_inputs: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     schedule: Option<&'t str>,
     /// The job's due time, in milliseconds since 1970.
@@ -50,6 +53,7 @@ impl Message<'_> {
             ("VIVAT_JOB_REASON", self.reason.to_owned()),
             ("VIVAT_JOB_AT", self.at.to_string()),
             ("VIVAT_JOB_OUTPUT", self.output.to_owned()),
+            ("VIVAT_JOB_FAILED_INPUTS", self.failed_inputs.to_string()),
         ];
         variables.extend(
             self.schedule
@@ -67,10 +71,13 @@ pub(crate) fn run(
 ) -> Result<Outcome, Fault> {
     let run = attempt.grant.details.get::<ScheduledRun>();
     let alert = attempt.grant.details.get::<ScheduleAlert>();
+    let failed_inputs = attempt.grant.details.sums::<Inputs>().failed;
     let state = match &run {
         _ if let Some(alert) = &alert => alert.state.as_str(),
         Some(run) if run.is_refused => "refused",
         Some(_) if !event.state.is_final() => "overdue",
+        // Receivers test for `succeeded`, and must not take a part of the result for all of it.
+        _ if event.state == JobState::Succeeded && failed_inputs > 0 => "partial",
         Some(_) | None => event.state.word(),
     };
     let [name, reason, output] =
@@ -83,6 +90,7 @@ pub(crate) fn run(
         reason: &reason,
         at: event.at_ms,
         output: &output,
+        failed_inputs,
         schedule: run.as_ref().map(|run| run.schedule.as_str()),
         due: run.as_ref().map(|run| run.due_ms),
     };

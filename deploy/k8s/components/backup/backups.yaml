@@ -102,7 +102,8 @@ spec:
             - name: save
               image: vivat-cli
               imagePullPolicy: IfNotPresent
-              args: [cluster, snapshot, save, /backups/new]
+              # The file stays. So a new, empty cluster fails here, and displaces no good backup.
+              args: [cluster, snapshot, save, /backups/latest]
               env:
                 - name: VIVAT_CLUSTER
                   value: vivat:7070
@@ -138,6 +139,8 @@ spec:
               command: [/bin/sh, -ec]
               args:
                 - |
+                  cp latest new
+                  sync new
                   mv new "state-$(date -u +%Y-%m-%dT%H%M%SZ).vivat"
                   ls -r | grep '^state-' | tail -n "+$((KEEP + 1))" | xargs -r rm
                   ls -l

@@ -38,7 +38,8 @@ pub(crate) const ENTRY: ProgramEntry = ProgramEntry {
         flag(
             "must-be-sorted",
             "fail the job when a record is out of order",
-        ),
+        )
+        .or("true"),
     ],
     formats: &[Format::Text, Format::Csv, Format::Fixed],
     example: "vivat run validate-sort data/expected/sort.txt",
@@ -173,6 +174,14 @@ fn place(display: &str, offset: u64) -> String {
     format!("{}:{offset}", display.replace(['\n', '\t'], "?"))
 }
 
+/// Says how many of all records are out of order, and where the first one is.
+fn disorder(out_of_order: u64, records: u64, place: &str) -> String {
+    format!(
+        "{out_of_order} of {records} records are out of order, the first at {place}; for the \
+         checksum of unsorted records, add -p must-be-sorted=false"
+    )
+}
+
 struct OrderCheck<'t> {
     keys: Keys<'t>,
     context: &'t MapContext<'t>,
@@ -262,10 +271,8 @@ impl Reducer<u32, Summary> for Join {
         if self.must_be_sorted
             && let Some(place) = &sums.first_wrong
         {
-            return Err(ProgramError::new(format!(
-                "{} of {} records are out of order, the first at {place}",
-                sums.out_of_order, sums.records
-            )));
+            let problem = disorder(sums.out_of_order, sums.records, place);
+            return Err(ProgramError::new(problem));
         }
         out.pair(b"checksum", format_args!("{:032x}", sums.checksum));
         out.pair(b"duplicates", sums.duplicates);
@@ -329,6 +336,11 @@ fn check(
             sum = sum.wrapping_add(xxh3_128(&record.bytes));
             count += 1;
         }
+    }
+    if parameters.is_true("must-be-sorted")
+        && let Some(place) = wrong.first()
+    {
+        return Err(io::Error::other(disorder(wrong.len() as u64, count, place)));
     }
     let first = wrong.first().map_or("none", String::as_str);
     writeln!(out, "checksum\t{sum:032x}\nduplicates\t{duplicates}")?;

@@ -78,6 +78,9 @@ fn begin_anew(context: &mut Context<'_>) {
     if state.level >= Level::V0_5 {
         mark_restored_jobs(state);
     }
+    if state.level >= Level::V0_8 {
+        state.restored_index = state.applied_index();
+    }
     state.seats.clear();
     super::schedules::note_restore(context);
 }

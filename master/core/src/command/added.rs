@@ -14,7 +14,7 @@ use vivat_shared::run_time::RunReport;
 use vivat_shared::stage::PlanIdentity;
 use vivat_shared::timeline::KillReason;
 
-use super::Command;
+use super::{Command, DueRange};
 use crate::level::Level;
 
 /// The most bytes that the position of a command takes in the list.
@@ -39,6 +39,8 @@ pub(super) enum Added {
     KillReason(KillReason),
     FirstInputsFailed(u64),
     PlanIdentity(PlanIdentity),
+    /// Of the advance of a schedule.
+    SkippedWindows(Vec<DueRange>),
 }
 
 impl Added {
@@ -52,6 +54,7 @@ impl Added {
             | Self::KillReason(_)
             | Self::FirstInputsFailed(_)
             | Self::PlanIdentity(_) => Level::V0_5,
+            Self::SkippedWindows(_) => Level::V0_8,
         }
     }
 }
@@ -65,6 +68,12 @@ impl Command {
         }
         if let Self::DescribeJob { details, .. } = self {
             added.extend((!details.is_empty()).then(|| Added::Details(details.clone())));
+        }
+        if let Self::Schedule { command, .. } = self
+            && let Some(advance) = command.advance()
+            && !advance.skipped_windows.is_empty()
+        {
+            added.push(Added::SkippedWindows(advance.skipped_windows.clone()));
         }
         let Self::FinishAttempt { outcome, run, .. } = self else {
             return added.into_iter();
@@ -107,6 +116,12 @@ impl Command {
             details.clone_from(value);
             return Some(());
         }
+        if let (Self::Schedule { command, .. }, Added::SkippedWindows(windows)) =
+            (&mut *self, &added)
+        {
+            command.advance_mut()?.skipped_windows.clone_from(windows);
+            return Some(());
+        }
         let Self::FinishAttempt { outcome, run, .. } = self else {
             return None;
         };
@@ -132,7 +147,8 @@ impl Command {
                 | Added::Samples(_)
                 | Added::HiddenInputs(_)
                 | Added::Operators(_)
-                | Added::PlanIdentity(_),
+                | Added::PlanIdentity(_)
+                | Added::SkippedWindows(_),
                 _,
             ) => {
                 return None;

@@ -18,6 +18,22 @@ pub struct Due {
     pub previous_ms: u64,
 }
 
+impl Due {
+    /// Returns true if two windows have some time in common.
+    pub(crate) fn overlaps(self, other: Self) -> bool {
+        self.previous_ms < other.at_ms && other.previous_ms < self.at_ms
+    }
+}
+
+/// Due times in a row whose windows have the length of the first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DueRange {
+    pub first: Due,
+    pub last_ms: u64,
+    /// Set if the windows may differ after all, for lack of room: the number of the times.
+    pub joined: Option<u64>,
+}
+
 /// A schedule's job with the times of one run in its placeholders.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilledJob {
@@ -34,6 +50,9 @@ pub struct Advance {
     pub next_due_ms: Option<u64>,
     /// The masters' time when the leader chose these.
     pub chosen_at_ms: u64,
+    /// The windows of the skipped times. Since level 7.
+    #[serde(skip)]
+    pub skipped_windows: Vec<DueRange>,
 }
 
 /// A change of one schedule. Add new variants at the end. A command with a `revision` is refused if
@@ -80,4 +99,37 @@ pub enum ScheduleCommand {
         due: Due,
         job: Box<FilledJob>,
     },
+}
+
+impl ScheduleCommand {
+    /// Returns how it moves the schedule on, if it does.
+    pub(super) fn advance(&self) -> Option<&Advance> {
+        match self {
+            Self::Put { advance, .. }
+            | Self::Resume { advance, .. }
+            | Self::Fire { advance, .. } => Some(advance),
+            Self::Pause { .. }
+            | Self::Remove
+            | Self::Run { .. }
+            | Self::NotifyOverdue { .. }
+            | Self::NoteBlocked { .. }
+            | Self::Dismiss { .. }
+            | Self::Try { .. } => None,
+        }
+    }
+
+    pub(super) fn advance_mut(&mut self) -> Option<&mut Advance> {
+        match self {
+            Self::Put { advance, .. }
+            | Self::Resume { advance, .. }
+            | Self::Fire { advance, .. } => Some(advance),
+            Self::Pause { .. }
+            | Self::Remove
+            | Self::Run { .. }
+            | Self::NotifyOverdue { .. }
+            | Self::NoteBlocked { .. }
+            | Self::Dismiss { .. }
+            | Self::Try { .. } => None,
+        }
+    }
 }

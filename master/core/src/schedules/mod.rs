@@ -1,21 +1,30 @@
 //! What a leader proposes for schedules, as pure functions of the state and the masters' clocks.
 //!
 //! A run's window is the time from `{previous}` to `{due}`. Each window of a cron line starts where
-//! the one before has ended, whatever was skipped in between. Runs by hand move no window.
+//! the one before has ended, whatever was skipped in between. Runs by hand move no window. But if a
+//! job deals with one period in each run, its skipped times are gaps with windows of their own.
 
+mod by_hand;
+mod coverage;
 mod placeholders;
 mod repeats;
+mod same_job;
 
 use vivat_shared::schedule::{Missed, SkippedTimes};
 
-pub(crate) use self::placeholders::named_ends;
+pub use self::by_hand::{RunProblem, appenders, check_run};
+pub(crate) use self::coverage::{Coverage, coverage, names_time};
+use self::placeholders::named_ends;
 pub use self::placeholders::{Piece, WindowEnd, pieces};
 pub(crate) use self::repeats::{
-    CANNOT_TELL, RunPlan, Starter, appends, keeps_job, outcome_of, plan_run, retry_problem,
+    CANNOT_TELL, RunPlan, Starter, appends, is_forgotten, keeps_job, outcome_of, plan_run,
+    retry_problem,
 };
 pub use self::repeats::{meant_time, run_remarks};
-use crate::command::{Advance, Due, FilledJob, Rejection, ScheduleCommand};
-use crate::limits::{SKIPPED_COUNTED_MAX, SKIPPED_LISTED_MAX};
+pub use self::same_job::{first_time_after_move, time_with_same_job};
+use crate::command::{Advance, Due, DueRange, FilledJob, Rejection, ScheduleCommand};
+use crate::level::Level;
+use crate::limits::{OUTCOME_RANGES_MAX, SKIPPED_COUNTED_MAX, SKIPPED_LISTED_MAX};
 pub use crate::state::{PAUSED_BY_HAND, Syntax};
 use crate::state::{Schedule, Schedules};
 
@@ -68,6 +77,7 @@ impl ClusterTime {
 pub fn next_command(
     schedule: &Schedule,
     calendar: &dyn Calendar,
+    level: Level,
     now_ms: u64,
     fill: &dyn Fn(Due) -> Result<Box<FilledJob>, String>,
 ) -> Option<ScheduleCommand> {
@@ -78,7 +88,7 @@ pub fn next_command(
         return Some(ScheduleCommand::NotifyOverdue { job: active.job });
     }
 
-    let (due, advance) = match schedule.next_due_ms {
+    let (mut due, advance) = match schedule.next_due_ms {
         None => (schedule.queue.front()?.due, Advance::default()),
         Some(first_ms) => {
             let at_ms = match schedule.spec.missed {
@@ -87,9 +97,9 @@ pub fn next_command(
                 Missed::Last => first_ms.max(calendar.before(now_ms + 1).unwrap_or(0)),
             };
             let advance = Advance {
-                skipped: pending_before(schedule, calendar, at_ms),
                 next_due_ms: calendar.after(at_ms),
                 chosen_at_ms: now_ms,
+                ..skip_before(schedule, calendar, at_ms)
             };
             let previous_ms = schedule
                 .window_start_ms
@@ -97,6 +107,10 @@ pub fn next_command(
             (Due { at_ms, previous_ms }, advance)
         }
     };
+    if level >= Level::V0_8 && coverage(schedule) == Coverage::OnePeriod {
+        due.previous_ms =
+            start_of_last_period(schedule, calendar, due).max(advance.skipped.last_ms);
+    }
     Some(ScheduleCommand::Fire {
         revision: schedule.revision,
         due,
@@ -105,20 +119,30 @@ pub fn next_command(
     })
 }
 
+/// Returns where a window starts without the times in it that are gaps, or have run by hand.
+fn start_of_last_period(schedule: &Schedule, calendar: &dyn Calendar, due: Due) -> u64 {
+    let outcomes = &schedule.memory.outcomes;
+    let known_before = calendar
+        .before(due.at_ms)
+        .filter(|before_ms| outcomes.get(*before_ms).is_some());
+    let start_ms = known_before.max(outcomes.last_gap_before(due.at_ms));
+    due.previous_ms.max(start_ms.unwrap_or(0))
+}
+
 /// Skips all due times of a schedule up to now.
 #[must_use]
 pub fn skip_passed(schedule: &Schedule, calendar: &dyn Calendar, now_ms: u64) -> Advance {
     if schedule.follows().is_some() {
         return Advance {
             skipped: summarize(schedule.queue.iter().map(|queued| queued.due.at_ms)),
-            next_due_ms: None,
             chosen_at_ms: now_ms,
+            ..Advance::default()
         };
     }
     Advance {
-        skipped: pending_before(schedule, calendar, now_ms + 1),
         next_due_ms: calendar.after(now_ms.max(schedule.last_due_ms)),
         chosen_at_ms: now_ms,
+        ..skip_before(schedule, calendar, now_ms + 1)
     }
 }
 
@@ -134,22 +158,23 @@ pub fn advance_for_put<C: Calendar>(
 ) -> Advance {
     let last_due_ms = former.map_or(0, |(former, _)| former.last_due_ms);
     let mut advance = Advance {
-        skipped: SkippedTimes::default(),
         next_due_ms: calendar.and_then(|calendar| calendar.after(now_ms.max(last_due_ms))),
         chosen_at_ms: now_ms,
+        ..Advance::default()
     };
     let Some((former, former_calendar)) = former else {
         return advance;
     };
-    let waiting = skip_passed(former, former_calendar, now_ms).skipped;
+    let waiting = skip_passed(former, former_calendar, now_ms);
     if let (Some(calendar), Some(first_ms)) = (calendar, former.next_due_ms)
-        && waiting.count > 0
+        && waiting.skipped.count > 0
         && calendar.after(first_ms.saturating_sub(1)) == Some(first_ms)
-        && pending_before(former, calendar, now_ms + 1) == waiting
+        && skip_before(former, calendar, now_ms + 1).skipped == waiting.skipped
     {
         advance.next_due_ms = Some(first_ms);
     } else {
-        advance.skipped = waiting;
+        advance.skipped = waiting.skipped;
+        advance.skipped_windows = waiting.skipped_windows;
     }
     advance
 }
@@ -157,11 +182,13 @@ pub fn advance_for_put<C: Calendar>(
 /// Returns the window of an earlier run of a schedule, or of one that it follows.
 #[must_use]
 pub fn recent_window(schedules: &Schedules, schedule: &Schedule, at_ms: u64) -> Option<Due> {
-    let chain = schedules.chain(&schedule.spec);
-    let mut chain = chain.filter_map(|spec| schedules.get(&spec.name));
-    chain.find_map(|schedule| {
+    schedules.with_followed(schedule).find_map(|schedule| {
         let recent = schedule.windows.iter().find(|due| due.at_ms == at_ms);
-        recent.copied().or(schedule.memory.outcomes.window(at_ms))
+        // A time that was forgotten and then dismissed has an empty window.
+        let remembered = schedule.memory.outcomes.window(at_ms);
+        recent
+            .copied()
+            .or(remembered.filter(|due| due.previous_ms < at_ms))
     })
 }
 
@@ -196,16 +223,63 @@ pub(crate) fn window_appender<'s>(
     })
 }
 
-/// Returns the times of a cron line from the schedule's next one on, up to but without `end_ms`.
-fn pending_before(schedule: &Schedule, calendar: &dyn Calendar, end_ms: u64) -> SkippedTimes {
+/// Skips the times of a cron line from the schedule's next one on, up to but without `end_ms`. The
+/// caller adds how the schedule goes on.
+fn skip_before(schedule: &Schedule, calendar: &dyn Calendar, end_ms: u64) -> Advance {
     let mut times = std::iter::successors(schedule.next_due_ms, |time_ms| calendar.after(*time_ms))
         .take_while(|time_ms| *time_ms < end_ms);
-    let mut skipped = summarize(times.by_ref().take(SKIPPED_COUNTED_MAX));
-    if times.next().is_some() {
+    let counted_ms = Vec::from_iter(times.by_ref().take(SKIPPED_COUNTED_MAX));
+    let Some(&first_ms) = counted_ms.first() else {
+        return Advance::default();
+    };
+    let start_ms = schedule.window_start_ms.map_or_else(
+        || calendar.due(first_ms).previous_ms,
+        |start_ms| start_ms.max(schedule.last_due_ms),
+    );
+    let mut skipped_windows = ranges(start_ms, &counted_ms);
+    let mut skipped = summarize(counted_ms.into_iter());
+
+    if let Some(at_ms) = times.next() {
+        let previous_ms = skipped.last_ms;
         skipped.has_more = true;
         skipped.last_ms = calendar.before(end_ms).unwrap_or(skipped.last_ms);
+        skipped_windows.push(DueRange {
+            first: Due { at_ms, previous_ms },
+            last_ms: skipped.last_ms,
+            joined: Some(1),
+        });
     }
-    skipped
+    Advance {
+        skipped,
+        skipped_windows,
+        ..Advance::default()
+    }
+}
+
+/// Groups due times by the lengths of their windows. The last range takes all that find no room.
+fn ranges(start_ms: u64, times_ms: &[u64]) -> Vec<DueRange> {
+    let mut ranges: Vec<DueRange> = Vec::new();
+    let mut previous_ms = start_ms;
+    for &at_ms in times_ms {
+        let length_ms = at_ms.saturating_sub(previous_ms);
+        let is_full = ranges.len() >= OUTCOME_RANGES_MAX;
+        match ranges.last_mut() {
+            Some(last) if is_full => {
+                last.last_ms = at_ms;
+                last.joined = Some(last.joined.unwrap_or(1) + 1);
+            }
+            Some(last) if last.first.at_ms.saturating_sub(last.first.previous_ms) == length_ms => {
+                last.last_ms = at_ms;
+            }
+            Some(_) | None => ranges.push(DueRange {
+                first: Due { at_ms, previous_ms },
+                last_ms: at_ms,
+                joined: None,
+            }),
+        }
+        previous_ms = at_ms;
+    }
+    ranges
 }
 
 pub(crate) fn summarize(times_ms: impl Iterator<Item = u64>) -> SkippedTimes {

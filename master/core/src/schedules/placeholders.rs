@@ -1,5 +1,7 @@
 //! Finds the placeholders `{due}` and `{previous}` in the texts of a job.
 
+use std::borrow::Cow;
+
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 
@@ -25,6 +27,16 @@ pub enum Piece<'t> {
         /// A format of `strftime`.
         format: Option<&'t str>,
     },
+}
+
+impl Piece<'_> {
+    /// Returns the end that it names, if it is a placeholder.
+    pub(super) fn end(&self) -> Option<WindowEnd> {
+        match self {
+            Self::Placeholder { end, .. } => Some(*end),
+            Self::Text(_) | Self::Escaped(_) => None,
+        }
+    }
 }
 
 /// Divides a text at its placeholders. All other braces are text.
@@ -72,18 +84,21 @@ fn parse(text: &str) -> Option<(Piece<'_>, usize)> {
     Some((Piece::Placeholder { typed, end, format }, length))
 }
 
-/// Returns the ends of its window that a job names, once for each placeholder.
-pub(crate) fn named_ends(job: &JobSpec, syntax: Syntax) -> Vec<WindowEnd> {
-    let output = job.output.display(JobId(0));
+/// Returns the texts of a job that may have placeholders.
+pub(super) fn texts(job: &JobSpec) -> impl Iterator<Item = Cow<'_, str>> {
     let paths = job.inputs_and_side_files().map(|input| &input.path);
     let parameters = job.steps.iter().flat_map(|step| step.parameters.values());
     paths
         .chain(parameters)
-        .chain([&output])
-        .flat_map(|text| pieces(text, syntax))
-        .filter_map(|piece| match piece {
-            Piece::Placeholder { end, .. } => Some(end),
-            Piece::Text(_) | Piece::Escaped(_) => None,
-        })
-        .collect()
+        .map(Cow::from)
+        .chain([Cow::from(job.output.display(JobId(0)))])
+}
+
+/// Returns the ends of its window that a job names, once for each placeholder.
+pub(crate) fn named_ends(job: &JobSpec, syntax: Syntax) -> Vec<WindowEnd> {
+    let mut ends = Vec::new();
+    for text in texts(job) {
+        ends.extend(pieces(&text, syntax).iter().filter_map(Piece::end));
+    }
+    ends
 }

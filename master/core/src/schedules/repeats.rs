@@ -1,4 +1,4 @@
-//! Decides how a time runs that has failed before, so that no rows are appended twice (S28).
+//! Decides how a time runs that may have run before, so that no rows are appended twice (S28).
 //!
 //! Only a job that appends needs this care. Any other replaces its result, or refuses to.
 
@@ -7,6 +7,8 @@ use vivat_shared::ids::{JobId, TaskKind};
 use vivat_shared::job::JobSpec;
 use vivat_shared::table_output::TableOutput;
 
+use super::coverage::{Coverage, coverage};
+use crate::level::Level;
 use crate::state::{Job, JobEnd, Life, Outcome, Schedule, State};
 
 pub(crate) const CANNOT_TELL: &str = "the masters cannot tell whether a run has added the rows of \
@@ -20,7 +22,10 @@ const IS_DISMISSED: &str = "somebody has dismissed this time, and its rows may b
 /// What starts a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Starter {
+    /// A user who has named a time.
     User,
+    /// A user who wants a run now.
+    Trial,
     /// Its cron line, or the schedule that it follows.
     Trigger,
 }
@@ -64,6 +69,22 @@ pub(crate) fn plan_run(
         return RunPlan::NewJob;
     }
 
+    if state.level >= Level::V0_8 {
+        // Two runs of a job that names no time have nothing in common but their second.
+        let is_new_work = starter == Starter::Trial && coverage(schedule) == Coverage::Everything;
+        if outcome == Some(Outcome::Succeeded) && !is_new_work {
+            return RunPlan::Refuse(HAS_SUCCEEDED);
+        }
+        let may_be_past = match starter {
+            Starter::User => true,
+            Starter::Trial => false,
+            Starter::Trigger => schedule.follows().is_some(),
+        };
+        if may_be_past && is_forgotten(state, schedule, at_ms) {
+            return RunPlan::Refuse(CANNOT_TELL);
+        }
+    }
+
     let follows_repeat =
         || starter == Starter::Trigger && has_failed_anywhere(state, schedule, at_ms);
     match outcome {
@@ -79,12 +100,20 @@ pub(crate) fn plan_run(
     }
 }
 
+/// Returns true if a time has no outcome, but may have run: long ago, or after a restored backup.
+pub(crate) fn is_forgotten(state: &State, schedule: &Schedule, at_ms: u64) -> bool {
+    let outcomes = &schedule.memory.outcomes;
+    let first = state.schedules.with_followed(schedule).last();
+    let is_after_backup =
+        first.is_some_and(|first| first.is_restored() && at_ms > first.last_due_ms);
+    outcomes.get(at_ms).is_none() && (at_ms <= outcomes.forgotten_until_ms || is_after_backup)
+}
+
 /// Returns true if a time has once failed in any of the schedules that one cron line starts.
 fn has_failed_anywhere(state: &State, schedule: &Schedule, at_ms: u64) -> bool {
     let schedules = &state.schedules;
-    let first = schedules.chain(&schedule.spec).last();
-    let first = first.and_then(|spec| schedules.get(&spec.name));
-    let all = schedules.with_followers(first.map_or(schedule, AsRef::as_ref));
+    let first = schedules.with_followed(schedule).last();
+    let all = schedules.with_followers(first.unwrap_or(schedule));
     all.into_iter()
         .filter_map(|own| own.memory.outcomes.get(at_ms))
         .any(|outcome| outcome != Outcome::Succeeded)
@@ -152,7 +181,7 @@ pub fn run_remarks(state: &State, schedule: &Schedule, at_ms: u64) -> Vec<String
         ));
     }
     let has_succeeded = schedule.memory.outcomes.get(at_ms) == Some(Outcome::Succeeded);
-    if has_succeeded && appends(&schedule.spec.job) {
+    if state.level < Level::V0_8 && has_succeeded && appends(&schedule.spec.job) {
         remarks
             .push("it has already succeeded for this time, so this adds its rows again".to_owned());
     }

@@ -88,6 +88,18 @@ pub enum SnapshotError {
 type Decode = fn(&[u8]) -> Result<(State, &[u8]), binary::DecodeError>;
 
 impl State {
+    /// Returns the last entry of the backup that was restored last, or 0 if it is not known.
+    #[must_use]
+    pub fn restored_index(&self) -> u64 {
+        self.restored_index
+    }
+
+    /// Returns the chained hash at the applied index.
+    #[must_use]
+    pub fn chained_hash(&self) -> u64 {
+        self.chain
+    }
+
     /// Gives new datasets numbers above this one. Only a restore calls it, before there is a log.
     pub fn skip_datasets_up_to(&mut self, number: u64) {
         self.directory.skip_up_to(number);

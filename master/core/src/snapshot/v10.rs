@@ -90,6 +90,7 @@ enum Added<'s> {
     /// Of the job's stages, which precede it. So does the next one.
     LastEarlyRound(JobId, u32),
     EarlyStage(JobId, Box<WholeEarlyStage<'s>>),
+    RestoredIndex(u64),
 }
 
 /// An early stage, with the fields that the encodings of its parts skip.
@@ -167,6 +168,7 @@ pub(super) fn encode(state: &State, mut bytes: Vec<u8>) -> Vec<u8> {
     if state.owner_limits != OwnerLimits::default() {
         added.push(Added::OwnerLimits(Cow::Borrowed(&state.owner_limits)));
     }
+    added.extend((state.restored_index > 0).then_some(Added::RestoredIndex(state.restored_index)));
     let mut bytes = v9::encode_body(state, bytes);
     postcard::to_extend(&added, &mut bytes)
         .expect("the state is integers, strings, sequences of known length and enums");
@@ -394,6 +396,7 @@ fn set(state: &mut State, added: Added<'_>) -> Option<()> {
             .update(&name, |schedule| schedule.memory = memory.into_owned())?,
         Added::OwnerLimits(limits) => state.owner_limits = limits.into_owned(),
         Added::UpgradedAt(at_ms) => state.upgraded_at_ms = at_ms,
+        Added::RestoredIndex(index) => state.restored_index = index,
         Added::CutOffRunner(id, worker) => {
             job(state, id)?.active_mut()?.unreadable_runner = Some(worker);
         }

@@ -118,7 +118,7 @@ pub struct State {
     pub(crate) term: u64,
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) leader: Option<LeaderRecord>,
-    chain: u64,
+    pub(crate) chain: u64,
     hash_point: HashPoint,
     /// The highest ids used so far. Ids are never used twice.
     pub(crate) last_job: u64,
@@ -165,6 +165,9 @@ pub struct State {
     /// When a cluster of an earlier release got level 5, in milliseconds since 1970; otherwise 0.
     #[serde(skip)]
     pub(crate) upgraded_at_ms: u64,
+    /// The last entry of the backup that was restored last; 0 if none was, or below level 7.
+    #[serde(skip)]
+    pub(crate) restored_index: u64,
     #[serde(skip)]
     pub(crate) kept_keys: KeptKeys,
     #[serde(skip)]
@@ -420,12 +423,6 @@ impl State {
     #[must_use]
     pub fn hash_point(&self) -> HashPoint {
         self.hash_point
-    }
-
-    /// Returns the chained hash at the applied index.
-    #[must_use]
-    pub fn chained_hash(&self) -> u64 {
-        self.chain
     }
 
     /// Returns how many bytes of memory a job's tasks take, without the plan's paths and names.

@@ -4,7 +4,10 @@ use vivat_shared::identity::Name;
 use vivat_shared::schedule::{Gap, OVERDUE_AFTER_MS, RunState, ScheduleReport, ScheduleView};
 use vivat_shared::view::JobState;
 
-use crate::schedules::{ClusterTime, RunPlan, Starter, named_ends, plan_run, window_appender};
+use crate::level::Level;
+use crate::schedules::{
+    ClusterTime, Coverage, RunPlan, Starter, coverage, names_time, plan_run, window_appender,
+};
 use crate::state::{Outcome, RunCounts, Schedule, State, TimeRange};
 
 /// Clocks that differ by less are no reason for a wait.
@@ -57,35 +60,46 @@ pub fn schedule(state: &State, schedule: &Schedule, now: ClusterTime) -> Schedul
         runs,
     });
     report.gaps = gaps(state, schedule)
-        .map(|range| gap(state, schedule, range))
+        .iter()
+        .map(|(source, range)| gap(state, schedule, source, range))
         .collect();
     report.is_stopped = schedule.is_stopped();
     report.blocked_by.clone_from(&schedule.memory.blocked_by);
     report.covers_skipped = schedule.pause_reason.is_some()
         && schedule.follows().is_none()
         && schedule.window_start_ms.is_some()
-        && window_appender(&state.schedules, schedule).is_some();
+        && window_appender(&state.schedules, schedule).is_some_and(|appender| {
+            let mut chain = state.schedules.with_followed(appender);
+            state.level < Level::V0_8 || chain.all(|own| coverage(own) != Coverage::OnePeriod)
+        });
     report
 }
 
-/// Returns the times without a success. If neither the job nor a follower names a time, the next
-/// run makes up for them.
-fn gaps<'s>(
-    state: &State,
-    schedule: &'s Schedule,
-) -> impl Iterator<Item = &'s TimeRange> + use<'s> {
-    let outcomes = &schedule.memory.outcomes;
-    let names_time = |own: &Schedule| !named_ends(&own.spec.job, own.syntax()).is_empty();
-    let are_listed = outcomes.open().next().is_some()
-        && state
-            .schedules
-            .with_followers(schedule)
-            .into_iter()
-            .any(names_time);
-    outcomes.open().filter(move |_| are_listed)
+/// Returns the times without a success, the oldest first, each with the schedule that must repeat
+/// it. A follower also lacks the times that have not reached it.
+///
+/// If neither the job nor a follower names a time, the next run makes up for all of them.
+fn gaps<'s>(state: &'s State, schedule: &'s Schedule) -> Vec<(&'s Schedule, TimeRange)> {
+    let chain = Vec::from_iter(state.schedules.with_followed(schedule));
+    let mut gaps = Vec::new();
+    for (position, source) in chain.iter().enumerate() {
+        let mut ranges = Vec::from_iter(source.memory.outcomes.open().copied());
+        for later in &chain[..position] {
+            ranges = ranges
+                .into_iter()
+                .flat_map(|range| later.memory.outcomes.unknown_parts(range))
+                .collect();
+        }
+        gaps.extend(ranges.into_iter().map(|range| (*source, range)));
+    }
+    if gaps.is_empty() || !names_time(&state.schedules, schedule) {
+        return Vec::new();
+    }
+    gaps.sort_by_key(|(_, range)| range.first.at_ms);
+    gaps
 }
 
-fn gap(state: &State, schedule: &Schedule, range: &TimeRange) -> Gap {
+fn gap(state: &State, schedule: &Schedule, source: &Schedule, range: &TimeRange) -> Gap {
     let mut gap = Gap::default();
     gap.window_start_ms = range.first.previous_ms;
     gap.first_ms = range.first.at_ms;
@@ -99,7 +113,14 @@ fn gap(state: &State, schedule: &Schedule, range: &TimeRange) -> Gap {
             "no run has succeeded".to_owned()
         }
     };
-    if let RunPlan::Refuse(refusal) = plan_run(state, schedule, gap.first_ms, Starter::User) {
+    let name = &source.spec.name;
+    if *name != schedule.spec.name {
+        gap.reason = format!("it waits for `{name}`, where {}", gap.reason);
+        gap.refusal = Some(format!(
+            "`{name}` lacks that time too: repeat or dismiss it there"
+        ));
+    } else if let RunPlan::Refuse(refusal) = plan_run(state, schedule, gap.first_ms, Starter::User)
+    {
         gap.refusal = Some(refusal.to_owned());
     }
     gap
@@ -113,7 +134,7 @@ pub fn needs_attention(state: &State, schedule: &Schedule, now: ClusterTime) -> 
         || is_overdue(schedule, now)
         || schedule.is_stopped()
         || schedule.memory.blocked_by.is_some()
-        || gaps(state, schedule).next().is_some()
+        || !gaps(state, schedule).is_empty()
 }
 
 /// Counts all schedules. Without the time, which only a leader has, it counts only their runs.
@@ -127,7 +148,10 @@ pub fn schedule_counts(state: &State, now: Option<ClusterTime>) -> ScheduleCount
         return counts;
     };
     for schedule in state.schedules.iter() {
-        counts.gap_times += gaps(state, schedule).map(TimeRange::count).sum::<u64>();
+        counts.gap_times += gaps(state, schedule)
+            .iter()
+            .map(|(_, range)| range.count())
+            .sum::<u64>();
         counts.stopped += u64::from(schedule.is_stopped());
         counts.blocked += u64::from(schedule.memory.blocked_by.is_some());
         if schedule.pause_reason.is_some() {

@@ -38,6 +38,8 @@ use vivat_shared::size_code::SizeCode;
 
 use self::maps::{log_of, mapped};
 
+pub use self::schedules::Periodic;
+
 /// The state that a script works on, and the chunks that its workers sent.
 #[derive(Default)]
 pub struct Runner {

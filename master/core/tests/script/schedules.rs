@@ -27,7 +27,7 @@ use vivat_shared::submission::Submission;
 use super::{Runner, Words, build};
 
 /// The multiples of so many milliseconds. Its cron line is that number.
-struct Periodic(u64);
+pub struct Periodic(pub u64);
 
 impl Periodic {
     fn new(schedule: &Schedule) -> Self {
@@ -106,7 +106,8 @@ pub fn command(words: &Words<'_>, state: &State) -> Option<Command> {
         }
         "put-schedule" => put(words, state),
         "wake" => {
-            next_command(schedule(), &calendar(), time_ms(), &|_| Ok(job(schedule()))).unwrap()
+            let fill = |_| Ok(job(schedule()));
+            next_command(schedule(), &calendar(), state.level(), time_ms(), &fill).unwrap()
         }
         "fire" => ScheduleCommand::Fire {
             revision: words.option("revision", schedule().revision),

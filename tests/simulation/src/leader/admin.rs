@@ -151,7 +151,13 @@ pub(super) fn put(
 pub(super) fn filled(schedule: &Schedule, due: Due) -> Box<FilledJob> {
     let mut spec = schedule.spec.job.clone();
     if let Some(window) = spec.steps[0].parameters.get_mut(WINDOW) {
-        *window = format!("{} {}", due.previous_ms, due.at_ms);
+        // A job that names one end deals with the period beside it.
+        let (start_ms, end_ms) = match (window.contains("{previous"), window.contains("{due")) {
+            (true, false) => (due.previous_ms, due.previous_ms + PERIOD_MS),
+            (false, true) => (due.at_ms.saturating_sub(PERIOD_MS), due.at_ms),
+            _ => (due.previous_ms, due.at_ms),
+        };
+        *window = format!("{start_ms} {end_ms}");
     }
     let submission = Submission::default();
     Box::new(FilledJob { spec, submission })
@@ -160,10 +166,11 @@ pub(super) fn filled(schedule: &Schedule, due: Due) -> Box<FilledJob> {
 /// Starts the runs that are due. After the faults, it pauses the schedules, so that all jobs end.
 pub(super) fn run_schedules(world: &mut World, at: MasterAt) {
     let now_ms = true_time_ms(world.env.now_ms);
+    let level = world.masters[at].state.level();
     let mut commands = Vec::new();
     for schedule in world.masters[at].state.schedules().iter() {
         let command = if world.faulty || pipeline::is_follower(&schedule.spec.name) {
-            next_command(schedule, &Periodic, now_ms, &|due| {
+            next_command(schedule, &Periodic, level, now_ms, &|due| {
                 Ok(filled(schedule, due))
             })
         } else {

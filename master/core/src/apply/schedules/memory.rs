@@ -6,10 +6,12 @@ use vivat_shared::details::StoreAnswered;
 use vivat_shared::ids::JobId;
 use vivat_shared::schedule::{Run, RunState};
 
-use crate::command::Due;
+use crate::command::{Advance, Due};
 use crate::level::Level;
 use crate::limits::{KNOWN_STORES_MAX, RUNS_KEPT_MAX};
-use crate::schedules::{appends, outcome_of, summarize};
+use crate::schedules::{
+    Coverage, appends, coverage, is_forgotten, names_time, outcome_of, summarize,
+};
 use crate::state::{Outcome, Schedule, State};
 
 /// Records the outcome of a run that has no job.
@@ -38,6 +40,80 @@ pub(super) fn skip_queued(state: &mut State, name: &str, kept: usize, reason: &s
     state.schedules.record_skipped(name, skipped, reason);
 }
 
+/// Makes gaps of skipped times that the window of a later run spans. They are gaps of each
+/// schedule that runs one period at a time, unless it follows another such.
+pub(super) fn note_spanned(state: &mut State, name: &str, advance: &Advance) {
+    if state.level < Level::V0_8 || advance.skipped_windows.is_empty() {
+        return;
+    }
+    let mut names: Vec<Arc<str>> = vec![name.into()];
+    while let Some(name) = names.pop() {
+        let found = state.schedules.get(&name);
+        if found.is_some_and(|schedule| coverage(schedule) == Coverage::OnePeriod) {
+            add_gaps(state, &name, advance);
+        } else {
+            names.extend(state.schedules.followers(&name));
+        }
+    }
+}
+
+/// Makes gaps of the times of a cron line that are skipped in a pause or by a `put`. `schedule` is
+/// as it was before.
+pub(super) fn note_passed(state: &mut State, schedule: &Schedule, advance: &Advance) {
+    if state.level < Level::V0_8 {
+        return;
+    }
+    let name = &schedule.spec.name;
+    if schedule.window_start_ms.is_some() {
+        return note_spanned(state, name, advance);
+    }
+
+    if schedule.is_restored() {
+        let family = state.schedules.with_followers(schedule);
+        let names = Vec::from_iter(family.iter().map(|own| own.spec.name.clone()));
+        for name in names {
+            state.schedules.update(&name, |own| {
+                let until_ms = &mut own.memory.outcomes.forgotten_until_ms;
+                *until_ms = advance.chosen_at_ms.max(*until_ms);
+            });
+        }
+    }
+    // The next window will be one period long, so it spans none of these times.
+    if names_time(&state.schedules, schedule) {
+        add_gaps(state, name, advance);
+    }
+}
+
+fn add_gaps(state: &mut State, name: &str, advance: &Advance) {
+    state.schedules.update(name, |schedule| {
+        for range in &advance.skipped_windows {
+            schedule.memory.outcomes.add_skipped_range(*range);
+        }
+    });
+}
+
+/// Takes one time off the list of gaps, or else all. A time that is named may then run again.
+pub(super) fn dismiss(state: &mut State, schedule: &Schedule, due_ms: Option<u64>) {
+    let forgotten_ms =
+        due_ms.filter(|at_ms| state.level >= Level::V0_8 && is_forgotten(state, schedule, *at_ms));
+    state.schedules.update(&schedule.spec.name, |schedule| {
+        let outcomes = &mut schedule.memory.outcomes;
+        match forgotten_ms {
+            Some(at_ms) => outcomes.dismiss_unknown(at_ms),
+            None => outcomes.dismiss(due_ms),
+        }
+    });
+}
+
+/// Returns true if the run that a follower's run follows has left out inputs.
+fn follows_partial_run(state: &State, name: &str, at_ms: u64) -> bool {
+    let schedules = &state.schedules;
+    let followed = schedules
+        .get(name)
+        .and_then(|schedule| schedules.get(schedule.follows()?));
+    followed.is_some_and(|followed| followed.memory.outcomes.get(at_ms) == Some(Outcome::Partial))
+}
+
 /// Records what the job of a run has done, when it has ended.
 pub(super) fn note_job(state: &mut State, name: &str, due: Due, id: JobId) {
     if state.level < Level::V0_7 {
@@ -46,9 +122,15 @@ pub(super) fn note_job(state: &mut State, name: &str, due: Due, id: JobId) {
     let Some(job) = state.job(id) else {
         return;
     };
-    let Some(outcome) = outcome_of(job) else {
+    let Some(mut outcome) = outcome_of(job) else {
         return;
     };
+    if state.level >= Level::V0_8
+        && outcome == Outcome::Succeeded
+        && follows_partial_run(state, name, due.at_ms)
+    {
+        outcome = Outcome::Partial;
+    }
     let answered = job.reported.lasting.all::<StoreAnswered>();
     let answered = Vec::from_iter(answered.take(KNOWN_STORES_MAX));
     state.schedules.update(name, |schedule| {

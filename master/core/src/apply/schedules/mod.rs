@@ -15,7 +15,7 @@ use super::Context;
 use super::effects::owe;
 use crate::command::{Advance, Event, Rejection, Reply, ScheduleCommand};
 use crate::level::Level;
-use crate::schedules::PAUSED_BY_HAND;
+use crate::schedules::{PAUSED_BY_HAND, Starter};
 use crate::state::{Admission, Schedule, State};
 
 pub(super) fn apply(
@@ -53,7 +53,7 @@ pub(super) fn apply(
             job,
         } => {
             let schedule = unchanged(found?, *revision)?;
-            runs::run_by_hand(context, &schedule, key, *due, job)
+            runs::run_by_hand(context, &schedule, key, *due, job, Starter::User)
         }
         ScheduleCommand::Try {
             revision,
@@ -63,7 +63,7 @@ pub(super) fn apply(
         } => {
             context.check_level(Level::V0_7)?;
             let schedule = unchanged(found?, *revision)?;
-            let reply = runs::run_by_hand(context, &schedule, key, *due, job)?;
+            let reply = runs::run_by_hand(context, &schedule, key, *due, job, Starter::Trial)?;
             if let Reply::Job { job, created: true } = reply {
                 let schedules = &mut context.state.schedules;
                 schedules.update(name, |schedule| schedule.memory.trial = Some(job));
@@ -76,9 +76,7 @@ pub(super) fn apply(
         }
         ScheduleCommand::Dismiss { due_ms } => {
             context.check_level(Level::V0_7)?;
-            found?;
-            let schedules = &mut context.state.schedules;
-            schedules.update(name, |schedule| schedule.memory.outcomes.dismiss(*due_ms));
+            memory::dismiss(context.state, found?.as_ref(), *due_ms);
             Ok(Reply::Done)
         }
     }
@@ -192,6 +190,7 @@ fn skip(state: &mut State, schedule: &Schedule, advance: &Advance, reason: &str)
         schedule.last_due_ms = schedule.last_due_ms.max(advance.skipped.last_ms);
     });
     schedules.record_skipped(name, advance.skipped.clone(), reason);
+    memory::note_passed(state, schedule, advance);
 }
 
 fn remove(context: &mut Context<'_>, schedule: &Schedule) -> Result<Reply, Rejection> {

@@ -59,6 +59,7 @@ pub(super) fn fire(
         advance.skipped.clone(),
         "a later time was due before it could start",
     );
+    memory::note_spanned(context.state, name, advance);
     Ok(start(context, schedule, due, filled))
 }
 
@@ -108,6 +109,7 @@ pub(super) fn run_by_hand(
     key: &str,
     due: Due,
     filled: &FilledJob,
+    starter: Starter,
 ) -> Result<Reply, Rejection> {
     if let Some(job) = context.state.job_of_key(schedule.owner(), key) {
         let origin = context.state.schedules.origins.get(&job);
@@ -137,7 +139,7 @@ pub(super) fn run_by_hand(
         return Err(conflict(schedule, overlap_problem(active.job)));
     }
     act_as_owner(context, schedule);
-    match plan_run(context.state, schedule, due.at_ms, Starter::User) {
+    match plan_run(context.state, schedule, due.at_ms, starter) {
         RunPlan::NewJob => submit(context, schedule, key, due, filled, true),
         RunPlan::Continue(job) => continue_job(context, schedule, key, job),
         RunPlan::Refuse(reason) => Err(conflict(schedule, reason.to_owned())),

@@ -4,6 +4,7 @@
 
 mod memory;
 mod outcomes;
+mod time_range;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -19,7 +20,8 @@ use vivat_shared::schedule::{
 
 pub(crate) use self::memory::Memory;
 pub use self::memory::Syntax;
-pub(crate) use self::outcomes::{Outcome, TimeRange};
+pub(crate) use self::outcomes::Outcome;
+pub(crate) use self::time_range::TimeRange;
 use crate::command::{Due, Rejection, not_yours};
 use crate::limits::{RUNS_KEPT_MAX, SKIPPED_LISTED_MAX};
 
@@ -124,6 +126,13 @@ impl Schedule {
     pub(crate) fn is_stopped(&self) -> bool {
         let reason = self.pause_reason.as_ref();
         reason.is_some_and(|reason| !reason.ends_with(PAUSED_BY_HAND))
+    }
+
+    /// Returns true from a restore until the end of its pause. Any time may have run meanwhile.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.pause_reason.is_some()
+            && self.window_start_ms.is_none()
+            && self.memory.outcomes.forgotten_until_ms > 0
     }
 
     /// Returns the last run that has ended, if it has failed or was refused.
@@ -318,6 +327,16 @@ impl Schedules {
         std::iter::successors(Some(spec), |spec| match &spec.trigger {
             Trigger::Cron(_) => None,
             Trigger::After(name) => Some(self.get(name)?.spec.as_ref()),
+        })
+    }
+
+    /// Returns a schedule, then the one that it follows, and so on up to a cron line.
+    pub(crate) fn with_followed<'s>(
+        &'s self,
+        last: &'s Schedule,
+    ) -> impl Iterator<Item = &'s Schedule> {
+        std::iter::successors(Some(last), |schedule| {
+            self.get(schedule.follows()?).map(Arc::as_ref)
         })
     }
 

@@ -7,7 +7,8 @@
 use serde::{Deserialize, Serialize};
 use vivat_shared::ids::JobId;
 
-use crate::command::Due;
+use super::time_range::TimeRange;
+use crate::command::{Due, DueRange};
 use crate::limits::{OUTCOME_RANGES_MAX, UNSETTLED_RUNS_MAX};
 
 /// What all runs of one due time have done.
@@ -49,50 +50,6 @@ impl Outcome {
     }
 }
 
-/// Due times with one outcome.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TimeRange {
-    pub(crate) first: Due,
-    pub(crate) last_ms: u64,
-    pub(crate) outcome: Outcome,
-    /// Set if gaps were joined for lack of room: the number of their times. Nobody knows which
-    /// times of the range those are.
-    joined: Option<u64>,
-}
-
-impl TimeRange {
-    fn period_ms(&self) -> u64 {
-        self.first.at_ms.saturating_sub(self.first.previous_ms)
-    }
-
-    pub(crate) fn count(&self) -> u64 {
-        let later = (self.last_ms - self.first.at_ms).checked_div(self.period_ms());
-        self.joined.unwrap_or(later.unwrap_or(0) + 1)
-    }
-
-    fn spans(&self, at_ms: u64) -> bool {
-        (self.first.at_ms..=self.last_ms).contains(&at_ms)
-    }
-
-    /// Returns the window of one of its times.
-    fn window(&self, at_ms: u64) -> Option<Due> {
-        let is_own = self.joined.is_none()
-            && self.spans(at_ms)
-            && (at_ms - self.first.at_ms).is_multiple_of(self.period_ms());
-        is_own.then(|| Due {
-            at_ms,
-            previous_ms: at_ms - self.period_ms(),
-        })
-    }
-
-    fn is_continued_by(&self, next: &Self) -> bool {
-        (self.outcome, self.period_ms()) == (next.outcome, next.period_ms())
-            && self.joined.or(next.joined).is_none()
-            && self.last_ms == next.first.previous_ms
-            && self.last_ms < next.first.at_ms
-    }
-}
-
 /// The outcomes of a schedule's due times.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Outcomes {
@@ -116,6 +73,48 @@ impl Outcomes {
 
     pub(crate) fn window(&self, at_ms: u64) -> Option<Due> {
         self.ranges.iter().find_map(|range| range.window(at_ms))
+    }
+
+    /// Returns the windows of the known times just before and after an unknown one.
+    pub(crate) fn neighbours(&self, at_ms: u64) -> impl Iterator<Item = Due> {
+        let (earlier, later): (Vec<Due>, Vec<Due>) = self
+            .ranges
+            .iter()
+            .flat_map(|range| range.around(at_ms))
+            .partition(|due| due.at_ms < at_ms);
+        let earlier = earlier.into_iter().max_by_key(|due| due.at_ms);
+        let later = later.into_iter().min_by_key(|due| due.at_ms);
+        earlier.into_iter().chain(later)
+    }
+
+    /// Returns a time whose window overlaps that of an unknown time, unless it was dismissed.
+    pub(crate) fn overlapping_time(&self, due: Due) -> Option<u64> {
+        self.ranges
+            .iter()
+            .filter(|range| range.outcome != Outcome::Dismissed)
+            .flat_map(|range| range.around(due.at_ms))
+            .find(|other| other.overlaps(due))
+            .map(|other| other.at_ms)
+    }
+
+    /// Returns the end of the last range before a time that is a gap, or was one.
+    pub(crate) fn last_gap_before(&self, at_ms: u64) -> Option<u64> {
+        self.ranges
+            .iter()
+            .filter(|range| range.outcome != Outcome::Succeeded && range.last_ms < at_ms)
+            .map(|range| range.last_ms)
+            .max()
+    }
+
+    /// Returns the parts of a range whose times have no outcome here.
+    pub(crate) fn unknown_parts(&self, range: TimeRange) -> Vec<TimeRange> {
+        let mut parts = vec![range];
+        for known in self.ranges.iter().filter(|known| {
+            known.first.at_ms <= range.last_ms && range.first.at_ms <= known.last_ms
+        }) {
+            parts = parts.iter().flat_map(|part| part.without(known)).collect();
+        }
+        parts
     }
 
     /// Returns the ranges that lack a success, the oldest first.
@@ -153,6 +152,30 @@ impl Outcomes {
         }
     }
 
+    /// Makes gaps of those of many times that have had no run.
+    pub(crate) fn add_skipped_range(&mut self, skipped: DueRange) {
+        let is_unknown = skipped.joined.is_some() || skipped.first.at_ms <= self.forgotten_until_ms;
+        let range = TimeRange {
+            first: skipped.first,
+            last_ms: skipped.last_ms.max(skipped.first.at_ms),
+            outcome: if is_unknown {
+                Outcome::Unknown
+            } else {
+                Outcome::Failed
+            },
+            joined: skipped.joined,
+        };
+        for part in self.unknown_parts(range) {
+            self.insert(part);
+        }
+    }
+
+    /// Dismisses a time without an outcome. Its window is unknown, so it gets an empty one.
+    pub(crate) fn dismiss_unknown(&mut self, at_ms: u64) {
+        let previous_ms = at_ms;
+        self.set(Due { at_ms, previous_ms }, Outcome::Dismissed);
+    }
+
     /// Dismisses one time, or else all that are open. Joined gaps go as one.
     pub(crate) fn dismiss(&mut self, at_ms: Option<u64>) {
         if let Some(due) = at_ms.and_then(|at_ms| self.window(at_ms)) {
@@ -178,12 +201,16 @@ impl Outcomes {
 
     fn set(&mut self, due: Due, outcome: Outcome) {
         self.take_out(due.at_ms);
-        let mut new = TimeRange {
+        self.insert(TimeRange {
             first: due,
             last_ms: due.at_ms,
             outcome,
             joined: None,
-        };
+        });
+    }
+
+    /// Adds times that have no outcome yet.
+    fn insert(&mut self, mut new: TimeRange) {
         self.ranges.retain(|range| {
             if range.is_continued_by(&new) {
                 new.first = range.first;

@@ -1,14 +1,15 @@
 //! `ScheduleService`: reads cron lines and fills placeholders for the commands of clients.
 
+mod appends;
+
 use std::sync::Arc;
 
-use jiff::Timestamp;
 use tonic::{Request, Response, Status};
 use vivat_core::apply::check_spec;
 use vivat_core::command::{Command, Rejection, Reply, ScheduleCommand};
 use vivat_core::schedules::{
-    Calendar, ClusterTime, PAUSED_BY_HAND, Syntax, advance_for_put, check_run_now, meant_time,
-    recent_window, run_remarks, skip_passed,
+    Calendar, ClusterTime, PAUSED_BY_HAND, Syntax, check_run, check_run_now, recent_window,
+    run_remarks, skip_passed,
 };
 use vivat_core::state::Schedule;
 use vivat_core::{Level, State, view};
@@ -20,6 +21,7 @@ use vivat_shared::schedule::{
 };
 use vivat_shared::shown::shorten;
 
+use self::appends::{plan_put, refusal, same_as_next, same_time, timestamp};
 use super::jobs::{check_priority, unexpected};
 use super::{Services, masked, opened};
 use crate::calendar::{CalendarError, Due};
@@ -70,18 +72,7 @@ impl ScheduleService for Services {
         check_spec(&spec.name, &sample.spec, self.raft.level())
             .map_err(|error| self.status(Rejection::InvalidSpec(error).into()))?;
 
-        let has_cron = matches!(spec.trigger, Trigger::Cron(_));
-        let advance = compute(self, move || {
-            // A line that this release cannot read must still be replaced.
-            let former_cron = former
-                .as_ref()
-                .and_then(|(_, template)| template.cron().ok());
-            let former = former
-                .as_ref()
-                .map(|(former, _)| (&**former, former_cron.as_ref().unwrap_or(&cron)));
-            advance_for_put(former, has_cron.then_some(&cron), now_ms)
-        })
-        .await?;
+        let advance = plan_put(self, &spec, cron, former, now_ms).await?;
         let name = spec.name.clone();
         propose(self, &caller, &name, ScheduleCommand::Put { spec, advance }).await?;
         let mut view = read(self, |state, now| {
@@ -199,27 +190,43 @@ impl ScheduleService for Services {
         let (caller, request) = opened(request)?;
         let (schedule, template) = find(self, &caller, &request.name).await?;
         let now_ms = agreed_time_ms(self).await?;
-        let at_ms = request.due_ms.unwrap_or(now_ms) / 1_000 * 1_000;
-        if at_ms > now_ms {
+        let typed_ms = request.due_ms.unwrap_or(now_ms) / 1_000 * 1_000;
+        if typed_ms > now_ms {
             return Err(Status::invalid_argument(
                 "the due time is in the future: name a past one, or none for now",
             ));
         }
-        let (recent, remarks) = read(self, |state, _| {
+        let same_ms = same_time(self, &schedule, typed_ms).await?;
+        let at_ms = same_ms.unwrap_or(typed_ms);
+        let is_trial = request.due_ms.is_none() && same_ms.is_none();
+        let cron = template.cron()?;
+        let (due, mut remarks) = read(self, |state, _| {
+            let schedule = state.schedules().get_for(&caller, &request.name)?;
             if request.due_ms.is_none() {
-                check_run_now(state.schedules(), &schedule)?;
-            } else if let Some(failed_ms) = meant_time(state, &schedule, at_ms) {
-                return Err(inside_gap(&schedule, failed_ms));
+                check_run_now(state.schedules(), schedule)?;
             }
-            let recent = recent_window(state.schedules(), &schedule, at_ms);
-            Ok((recent, run_remarks(state, &schedule, at_ms)))
+            if at_ms > now_ms {
+                return Err(same_as_next(schedule, at_ms));
+            }
+            let recent = recent_window(state.schedules(), schedule, at_ms);
+            let due = recent.unwrap_or_else(|| cron.due(at_ms));
+            if !is_trial {
+                check_run(state, schedule, &request.key, &cron, due)
+                    .map_err(|problem| refusal(schedule, at_ms, &problem))?;
+            }
+            Ok((due, run_remarks(state, schedule, at_ms)))
         })
         .await?;
-        let cron = template.cron()?;
-        let due = recent.unwrap_or_else(|| cron.due(at_ms));
+        if same_ms.is_some() {
+            let time = timestamp(at_ms);
+            remarks.push(format!(
+                "this is the run of {time}, which appends the same rows"
+            ));
+        }
+
         let (revision, key) = (schedule.revision, request.key);
         let job = template.fill(due).map_err(Status::invalid_argument)?;
-        let command = if request.due_ms.is_none() && self.raft.level() >= Level::V0_7 {
+        let command = if is_trial && self.raft.level() >= Level::V0_7 {
             ScheduleCommand::Try {
                 revision,
                 key,
@@ -248,9 +255,13 @@ impl ScheduleService for Services {
         &self,
         request: Request<v1::DismissGapsRequest>,
     ) -> Result<Response<v1::DismissGapsResponse>, Status> {
-        let (caller, v1::DismissGapsRequest { name, due_ms }) = opened(request)?;
+        let (caller, v1::DismissGapsRequest { name, mut due_ms }) = opened(request)?;
         // Older masters could not read the entry.
         self.check_level(Level::V0_7)?;
+        if let Some(typed_ms) = due_ms {
+            let (schedule, _) = find(self, &caller, &name).await?;
+            due_ms = same_time(self, &schedule, typed_ms).await?.or(due_ms);
+        }
         propose(self, &caller, &name, ScheduleCommand::Dismiss { due_ms }).await?;
         Ok(Response::new(v1::DismissGapsResponse {}))
     }
@@ -273,20 +284,6 @@ impl From<CalendarError> for Status {
 
 fn masked_view(state: &State, schedule: &Schedule, now: ClusterTime) -> ScheduleReport {
     masked::schedule(view::schedule(state, schedule, now), &schedule.spec.job)
-}
-
-fn inside_gap(schedule: &Schedule, failed_ms: u64) -> Rejection {
-    let failed = i64::try_from(failed_ms)
-        .ok()
-        .and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    Rejection::ScheduleConflict {
-        name: schedule.spec.name.clone(),
-        problem: format!(
-            "that time is within the window of a failed run, so rows would be added twice: repeat \
-             that run with `--due {}`",
-            failed.unwrap_or_default()
-        ),
-    }
 }
 
 /// Checks the name of a schedule, names its job, and shortens what is only shown.
