@@ -301,3 +301,21 @@ def test_day_is_appended_once_however_its_time_is_typed(masters: Masters) -> Non
         assert "rows again" in masters.run(*run, f"--due={typed}", exit=CONFLICT).stderr
     assert column("years", "year") == [2021]
     masters.run("schedule", "rm", "once", "--yes")
+
+
+def test_moved_line_appends_its_period_once(masters: Masters) -> None:
+    def put(line: str) -> Any:
+        job = ("sql", "select {due:%Y} as year", "--output=moved", *DELTA)
+        return masters.json("schedule", "put", "moved", f"--cron={line}", "--", *job)["next_due"]
+
+    year, first, last = datetime.now(timezone.utc).year, "0 0 0 1 1 *", "59 59 23 31 12 *"
+    put(last)
+    put(first)
+    wait_until(lambda: Path("moved/_delta_log").exists(), "the run of this year")
+    next_year = f"{year + 1}-12-31T23:59:59Z"
+    assert [put(last), put(last)] == [next_year, next_year]
+    masters.run("schedule", "pause", "moved")
+    masters.run("schedule", "resume", "moved")
+    shown = masters.json("schedule", "show", "moved")
+    assert [shown["next_due"], shown["next_times"][0]] == [next_year, next_year]
+    masters.run("schedule", "rm", "moved", "--yes")

@@ -139,8 +139,13 @@ pub fn skip_passed(schedule: &Schedule, calendar: &dyn Calendar, now_ms: u64) ->
             ..Advance::default()
         };
     }
+    let mut next_due_ms = calendar.after(now_ms.max(schedule.last_due_ms));
+    // A `put` may have left out a time that is still to come. A clock that was ahead is corrected.
+    if schedule.chosen_at_ms <= now_ms {
+        next_due_ms = next_due_ms.map(|next_ms| next_ms.max(schedule.next_due_ms.unwrap_or(0)));
+    }
     Advance {
-        next_due_ms: calendar.after(now_ms.max(schedule.last_due_ms)),
+        next_due_ms,
         chosen_at_ms: now_ms,
         ..skip_before(schedule, calendar, now_ms + 1)
     }

@@ -47,11 +47,11 @@ pub(super) async fn plan_put(
     let Some((former, template)) = former else {
         return Ok(advance_for_put(None, has_cron.then_some(&cron), now_ms));
     };
-    // Another output has none of the former rows.
-    let is_moved = former.spec.job.output == spec.job.output
-        && matches!(former.spec.trigger, Trigger::Cron(_))
-        && (former.spec.trigger != spec.trigger || former.spec.zone != spec.zone);
-    let appenders = if is_moved {
+    // Another output has none of the former rows. The same line is checked too, because it may have
+    // been moved since the last run.
+    let goes_on = former.spec.job.output == spec.job.output
+        && matches!(former.spec.trigger, Trigger::Cron(_));
+    let appenders = if goes_on {
         find_appenders(services, &former).await?
     } else {
         Vec::new()

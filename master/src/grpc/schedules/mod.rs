@@ -120,9 +120,10 @@ impl ScheduleService for Services {
         let (caller, request) = opened(request)?;
         let (mut view, template, after_ms) = read(self, |state, now| {
             let schedule = state.schedules().get_for(&caller, &request.name)?;
-            let after_ms = request
-                .after_ms
-                .unwrap_or(now.earliest_ms.max(schedule.last_due_ms));
+            // A `put` may have left out the first time of its line.
+            let before_next_ms = schedule.pending_ms().unwrap_or(0).saturating_sub(1);
+            let done_ms = schedule.last_due_ms.max(before_next_ms);
+            let after_ms = request.after_ms.unwrap_or(now.earliest_ms.max(done_ms));
             Ok((
                 masked_view(state, schedule, now),
                 Template::stored(state, schedule),

@@ -1,8 +1,8 @@
 //! Two schedules that append to tables, and an operator who follows Vivat's advice (S28).
 //!
 //! The operator remembers all advice, and follows any of it at any time: also twice, and after it
-//! has become outdated. The operator also pauses the schedules, and repeats times without any advice.
-//! The tables know which windows they really have.
+//! has become outdated. The operator also pauses the schedules, and repeats times without any
+//! advice. The tables know which windows they really have.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
