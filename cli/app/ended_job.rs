@@ -1,7 +1,7 @@
 //! What commands print of a job that has succeeded: its summary, and the metrics of its rounds.
 
 use vivat_shared::attempt::counters;
-use vivat_shared::details::{Inputs, LoadFiles, TableCommit, WrittenFiles};
+use vivat_shared::details::{Inputs, LoadFiles, OtherResults, TableCommit, WrittenFiles};
 use vivat_shared::shown::shown;
 use vivat_shared::view::JobView;
 use vivat_view::curve::{names, readable};
@@ -32,6 +32,11 @@ pub fn summary(job: &JobView) -> String {
                 (reused, "reused"),
                 (failed, "failed"),
                 (without, "left no result"),
+                (
+                    job.details.sums::<OtherResults>().count,
+                    "kept of other inputs",
+                ),
+                (inputs.results_dropped, "dropped"),
             ];
             let more = more
                 .iter()

@@ -120,7 +120,7 @@ pub struct JobArgs {
     /// Replace the output of `each`, but run only inputs that are new, changed or failed
     #[arg(long, switch())]
     pub reuse: bool,
-    /// With --reuse: keep the results of inputs that are not named
+    /// With --reuse: also keep the results of inputs that are gone
     #[arg(long, switch())]
     #[serde(alias = "keep_others")]
     pub keep_others: bool,

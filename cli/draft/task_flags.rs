@@ -1,7 +1,7 @@
 //! Turns `--reducers 0`, `--keep-going`, `--reuse`, `--needs`, `--max-running` and `--outage-wait`
 //! into settings of steps, and refuses them where they would have no effect.
 
-use vivat_exec::COMMAND;
+use vivat_exec::{COMMAND, LITERAL_BRACES, STDOUT};
 use vivat_shared::job::{StepInput, StepKind, StepSpec};
 use vivat_shared::reading::PREFIX;
 use vivat_shared::stage;
@@ -60,6 +60,7 @@ pub fn apply(steps: &mut Vec<StepSpec>, flags: &JobArgs) -> Result<(), Failure> 
     let count = steps.len();
     for (place, step) in steps.iter_mut().enumerate() {
         if is_each(step) {
+            check_placeholders(step)?;
             step.reducers = 0;
             let has_names = place + 1 == count && flags.output.is_some();
             set(step, RESULTS, if has_names { FILES } else { PARTS });
@@ -111,6 +112,25 @@ pub fn apply(steps: &mut Vec<StepSpec>, flags: &JobArgs) -> Result<(), Failure> 
         _ => {}
     }
     Ok(())
+}
+
+/// Refuses the placeholders of GNU parallel in a step of `each`.
+fn check_placeholders(step: &StepSpec) -> Result<(), Failure> {
+    let given = |name: &str| step.parameters.get(name).map_or("", String::as_str);
+    if given(LITERAL_BRACES) == "true" {
+        return Ok(());
+    }
+    let found = [COMMAND, STDOUT]
+        .into_iter()
+        .find_map(|name| vivat_exec::foreign_placeholder(given(name)));
+    let Some((typed, advice)) = found else {
+        return Ok(());
+    };
+    let message = format!("`{typed}` is a placeholder of GNU parallel, and not of vivat: {advice}");
+    Err(Failure::usage(message).hint(format!(
+        "vivat has {{}}, {{name}}, {{stem}} and {{out}}; if the command needs `{typed}` as it is, \
+         add -p {LITERAL_BRACES}=true"
+    )))
 }
 
 fn limit_running(steps: &mut [StepSpec], limit: u32) -> Result<(), Failure> {

@@ -17,7 +17,7 @@ use vivat_shared::ids::{AttemptId, JobId, RoundId, TaskId, TaskKind};
 use vivat_shared::job::JobSpec;
 use vivat_shared::table_output::TableOutput;
 use vivat_shared::view::{JobState, JobView};
-use vivat_view::details::{dropped_results, undeleted_files};
+use vivat_view::details::undeleted_files;
 use vivat_view::failed_inputs::{self, InputCounts};
 use vivat_view::failure::Failure;
 
@@ -85,12 +85,11 @@ impl Fetch {
         })
     }
 
-    /// Tells a job how many earlier results its fetch will drop, because its JSON is printed first.
-    /// The fetch itself reports any error.
-    pub async fn add_details(&self, app: &App, client: &LeaderClient, job: &mut JobView) {
+    /// Tells a job how many earlier results its fetch will drop, because its summary and its JSON
+    /// are printed first. The fetch itself reports any error.
+    pub async fn add_details(&self, client: &LeaderClient, job: &mut JobView) {
         let may_drop = job.state == JobState::Succeeded && !self.earlier_results.is_empty();
-        if app.print.is_json()
-            && may_drop
+        if may_drop
             && let Ok((_, layout)) = spec_and_layout(client, job).await
             && let Ok(journal) = records(client, job, &layout).await
         {
@@ -124,7 +123,6 @@ impl Fetch {
         let name = job.output.trim_start_matches(SCHEME);
         let (spec, layout) = spec_and_layout(client, job).await?;
         let mut journal = records(client, job, &layout).await?;
-        let dropped = self.dropped(&journal);
         let owner = vivat_view::result::owner(client, job.job_id).await?;
         let output = directory_output(&self.place, owner, layout.clone())?;
         let inputs = InputCounts::new(job);
@@ -167,9 +165,6 @@ impl Fetch {
         }
         if let Some(files) = output.undeleted() {
             app.note(&undeleted_files(files).text);
-        }
-        if dropped > 0 {
-            app.note(&dropped_results(dropped).text);
         }
         if !self.keeps_dataset {
             remove_fetched(app, client, name).await;

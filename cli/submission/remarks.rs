@@ -3,11 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use vivat_exec::{COMMAND, STDOUT, foreign_placeholders};
 use vivat_files::source::hidden_names;
 use vivat_shared::details::{HiddenNames, MisleadingOutput};
 use vivat_shared::query::PARTS_FORMAT;
-use vivat_view::query::is_each;
 
 use crate::app::App;
 use crate::draft::Draft;
@@ -19,14 +17,6 @@ const SEARCH_MAX: Duration = Duration::from_secs(2);
 /// Prints these remarks, and adds them to the job.
 pub fn note_early(app: &App, draft: &mut Draft) {
     note_hidden(app, draft);
-    for step in draft.steps.iter().filter(|step| is_each(step)) {
-        for text in [COMMAND, STDOUT]
-            .iter()
-            .filter_map(|name| step.parameters.get(*name))
-        {
-            draft.details.extend(foreign_placeholders(text));
-        }
-    }
     let output = misleading_output(draft);
     draft.details.extend(output);
     for remark in vivat_view::commands::likely_mistakes(&draft.details) {

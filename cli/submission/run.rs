@@ -228,7 +228,7 @@ impl Run<'_> {
     ) -> Result<(), Failure> {
         let (mut job, fetched) = self.upload_and_follow(draft, transfer, interrupt).await?;
         if let Some(fetch) = &fetched {
-            fetch.add_details(self.app, self.client, &mut job).await;
+            fetch.add_details(self.client, &mut job).await;
         }
         self.print_json(draft, &job).await?;
         self.check_end(draft, &job).await?;
@@ -356,7 +356,8 @@ impl Run<'_> {
             Err(_) if InputCounts::new(job).failed > 0 => self.check_inputs(draft, job).await,
             ended => ended,
         };
-        ended.map_err(|failure| repeat::with_retry_hint(failure, draft, job))
+        ended.map_err(|failure| repeat::with_retry_hint(failure, draft, job))?;
+        failed_inputs::check_printed(job)
     }
 
     async fn check_inputs(&self, draft: &Draft, job: &JobView) -> Result<(), Failure> {

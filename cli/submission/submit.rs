@@ -88,7 +88,7 @@ pub async fn submit_as(
         }
     };
     if let Some(fetch) = &fetched {
-        fetch.add_details(app, &client, &mut job).await;
+        fetch.add_details(&client, &mut job).await;
     }
     app.job_json(&client, &job).await?;
     let ended = vivat_view::failed_inputs::check(&client, &job).await;

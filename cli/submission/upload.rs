@@ -12,7 +12,7 @@ use vivat_files::source::{OwnOutput, delta};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, REPLICAS_DEFAULT, SCHEME, Shape, is_contained};
-use vivat_shared::details::Details;
+use vivat_shared::details::{Details, UploadedInputs};
 use vivat_shared::job::InputFormat;
 use vivat_view::failure::Failure;
 use vivat_view::quantity::ByteSize;
@@ -72,6 +72,10 @@ pub async fn upload(
     brought: UploadScope<'_>,
 ) -> Result<(), Failure> {
     let typed = mem::take(&mut draft.inputs);
+    if draft.reuses() {
+        let uploaded = typed.iter().filter(|place| brought.has(place));
+        draft.details.add(&describe_uploads(uploaded).await?);
+    }
     // Each input of a query is a table of its own.
     let are_tables = query::reads_input(&draft.steps);
     let format = if query::has_no_maps(&draft.steps) {
@@ -116,6 +120,22 @@ pub async fn upload(
         }
     }
     Ok(())
+}
+
+/// Tells `--reuse` where this command has looked for files, which an upload does not show.
+async fn describe_uploads(
+    places: impl Iterator<Item = &Location>,
+) -> Result<UploadedInputs, Failure> {
+    let host = host::identity();
+    let mut patterns: Vec<_> = places.map(|place| place.clone().input(&host)).collect();
+    let describe = move || {
+        patterns.retain(|pattern| !Path::new(&pattern.path).is_file());
+        Ok(UploadedInputs {
+            empty_folders: vivat_files::source::empty_folders(&patterns)?,
+            patterns: patterns.into_iter().map(|input| input.display).collect(),
+        })
+    };
+    tokio::task::spawn_blocking(describe).await?
 }
 
 async fn put(

@@ -61,6 +61,21 @@ def test_results_keep_their_mode_and_none_is_a_warning(cluster: vivat.Cluster) -
     assert Path("out/key").stat().st_mode & 0o777 == 0o700
 
 
+def test_function_without_results_neither_empties_an_output_nor_loses_its_edits() -> None:
+    def copy(path: Path, out: Path) -> None:
+        path.rename(out / path.name)
+
+    for name in ("a", "cats/b"):
+        Path("in", name).write_text(name)
+    vivat.each("in", copy, "out")
+    result = vivat.each("in/cats/b", copy, "out", reuse=True)
+    with pytest.raises(vivat.UsageError, match="earlier results stay"):
+        vivat.each("in", lambda *_: None, "out", overwrite=True)
+    assert contents(result) == {"a": b"a", "cats/b": b"cats/b"}
+    with pytest.warns(vivat.Remark), pytest.raises(vivat.UsageError, match="works on a copy"):
+        vivat.each("in", lambda path, _: path.write_text("x"), "edited")
+
+
 def test_a_class_writes_a_file_for_each_group(cluster: vivat.Cluster) -> None:
     class Write:
         def __call__(self, group: tuple[int, list[int]], out: Path) -> None:

@@ -38,6 +38,24 @@ def test_column_goes_with_the_last_input_that_had_it(cluster: vivat.Cluster) -> 
     assert save(b={"n": 3}) == (2, ["n"])
 
 
+def test_files_that_a_flow_does_not_name_keep_their_rows_until_they_are_gone() -> None:
+    def save(source: str) -> list[str]:
+        flow = vivat.files(source).map(lambda line: {"line": line})
+        return [row["line"] for row in flow.save("out", "jsonl", reuse=True).records()]
+
+    for name in "ab":
+        Path("in", name).write_text(name)
+    assert save("in") == save("in/b") == ["a", "b"]
+    Path("in/a").unlink()
+    assert save("in") == ["b"]
+
+
+def test_temporary_result_replaces_the_one_that_a_flow_has_read_before() -> None:
+    flows = [vivat.rows(vivat.sql(f"select {number} as n")) for number in (1, 2)]
+    saved = [flow.save("out", "jsonl", reuse=True).records() for flow in flows]
+    assert saved == [[{"n": "1"}], [{"n": "2"}]]
+
+
 def test_item_runs_again_if_its_file_has_changed() -> None:
     paths = [Path("in", name).resolve() for name in ("b", "a")]
     for path in paths:

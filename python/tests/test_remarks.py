@@ -77,7 +77,7 @@ def test_counters_neither_hide_nor_feign_the_use_of_a_generator() -> None:
         assert (random.getstate() != before) == draws
 
 
-def test_results_that_a_fetch_drops_are_a_warning(
+def test_results_that_a_fetch_drops_are_no_warning(
     tmp_path: Path, far_cluster: vivat.Cluster
 ) -> None:
     (tmp_path / "in").mkdir()
@@ -86,5 +86,5 @@ def test_results_that_a_fetch_drops_are_a_warning(
     flow = far_cluster.files(tmp_path / "in").map(lambda line: {"line": line})
     flow.save(tmp_path / "out", "jsonl")
     (tmp_path / "in/b.txt").unlink()
-    with pytest.warns(vivat.Remark, match="dropped 1 earlier result"):
-        flow.save(tmp_path / "out", "jsonl", overwrite=True)
+    saved = flow.save(tmp_path / "out", "jsonl", overwrite=True)
+    assert saved.job["remarks"] == [] and saved.records() == [{"line": "x"}]

@@ -102,5 +102,8 @@ def test_file_that_cannot_be_deleted_is_named_and_not_read(store: DistantStore) 
     store.refuse = lambda _, headers: (
         error(403, "AccessDenied") if "Content-Md5" in headers else None
     )
-    assert "cannot delete 1 earlier file (`b.csv`)" in run(*EACH)
+    assert "cannot delete 1 earlier file (`b.csv`)" in run(*EACH, code=8)
+    assert '"code":"undeleted-files"' in run("-ojson", *EACH, code=8)
+    with pytest.warns(vivat.Remark), pytest.raises(vivat.JobFailed, match="1 replaced file"):
+        vivat.rows("in").save("s3://b/out", "csv", overwrite=True)
     assert run("sql", "select sum(n) from 's3://b/out'").splitlines()[1] == "1"

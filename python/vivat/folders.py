@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import time
 from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
@@ -34,8 +35,13 @@ def copied(source: IO[bytes], name: str) -> Iterator[list[Path]]:
         path.parent.mkdir(parents=True, exist_ok=True)
         with open(path, "wb") as copy:
             shutil.copyfileobj(source, copy, _PIECE_BYTES)
+        # With an earlier time, even a quick edit shows.
+        copied_ns = time.time_ns() // 10**9 * 10**9 - 10**9
+        os.utime(path, ns=(copied_ns, copied_ns))
         yield [path]
-        if left := next((file for file in path.parent.glob("*") if file != path), None):
+        beside = (file for file in path.parent.glob("*") if file != path)
+        is_edited = path.is_file() and path.stat().st_mtime_ns != copied_ns
+        if left := path if is_edited else next(beside, None):
             reports.name_left_file(str(left.relative_to(folder)))
 
 

@@ -276,6 +276,27 @@ impl FailureCause {
         ))
     }
 
+    /// Returns the cause for a job of `each` whose work has left no result. `left_file` is what a
+    /// command has written instead. Without one, the job would delete earlier results.
+    #[must_use]
+    pub fn no_result(left_file: Option<&str>) -> Self {
+        let detail = match left_file {
+            Some(path) => format!(
+                "it gave no result, and what it did to `{}` is lost, because it works on a copy in \
+                 a temporary folder; let it print its result, or write it into {{out}}",
+                shown(path)
+            ),
+            None => "it gave no result for any input, so the earlier results stay; let it write \
+                     into {out}, or delete the output if an empty one is right"
+                .to_owned(),
+        };
+        Self::InvalidParameter {
+            program: crate::commands::EACH_PROGRAM.to_owned(),
+            parameter: "command".to_owned(),
+            detail,
+        }
+    }
+
     /// Returns true for the cause of [`Self::all_inputs_failed`].
     #[must_use]
     pub fn is_all_inputs_failed(&self) -> bool {

@@ -15,7 +15,7 @@ pub const FILES: &str = "files";
 pub const KEEP_GOING: &str = "task.keep-going";
 /// Results that are up to date are kept.
 pub const REUSE: &str = "task.reuse";
-/// The results of inputs that the job does not name are kept, too.
+/// The results of inputs that are gone are kept, too.
 pub const KEEP_OTHERS: &str = "task.keep-others";
 /// The job's last input is the dataset that its result replaces.
 pub const EARLIER: &str = "task.earlier";

@@ -192,12 +192,19 @@ fn mistakes_are_named_and_leave_no_result() {
         ("-- cp {} {out}/_SUCCESS", 1, "no result may be called"),
         ("--keep-going -- no-such-command", 3, "command not found"),
         ("-p timeout=200ms --max-attempts 1 -- sleep 60", 1, "200 ms"),
+        ("-- cp {} {out}/{.}.x", 2, "write {stem}"),
+        ("--stdout {/} -- cat", 2, "write {name}"),
+        ("--stdout {name} -- sed -i s/a/b/ {}", 2, "works on a copy"),
+        ("-- gzip {}", 2, "works on a copy"),
+        ("-- cp {} beside", 2, "`beside` is lost"),
         ("--needs gpu=1 -- cat", 2, "a task needs gpu=1"),
     ] {
         folder.refuses(&format!("each in --output out {line}"), exit, words);
         assert!(!folder.dir.path().join("out").exists(), "{line}");
     }
     folder.refuses(&format!("each in {SHOUT}"), 2, "add --output");
+    let literal = folder.run("each in -p literal-braces=true -- tr a {/}", 0);
+    assert_eq!(literal.stdout, b"{b");
     folder.refuses("run word-count in --keep-going", 2, "--skip-bad-records");
     folder.refuses("run word-count in --output out --reuse", 2, "vivat each");
     folder.refuses("run sort in --reducers 0", 2, "needs one");
@@ -296,17 +303,12 @@ fn results_in_an_object_store_are_reused_and_replaced() {
 fn user_hears_what_commands_say_and_leave() {
     let script = "cat; echo careful >&2; touch .cache plot.svg";
     let folder = Folder::new(&[("in/a.txt", "ant\n"), ("tools/say.sh", script)]);
-    let pipe = "-- sh -c 'sh tools/say.sh {.}|sort'";
+    let pipe = "-- sh -c 'sh tools/say.sh|sort'";
     let said = describe(&folder.run(
         &format!("each in --output ~/out --stdout {{name}} {pipe}"),
         0,
     ));
-    for words in [
-        "in/a.txt: careful",
-        "files like plot.svg",
-        "write {stem}",
-        "called `~`",
-    ] {
+    for words in ["in/a.txt: careful", "files like plot.svg", "called `~`"] {
         assert_eq!(said.matches(words).count(), 1, "{words}: {said}");
     }
     assert!(!said.contains("job logs"), "{said}");

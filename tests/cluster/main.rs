@@ -96,6 +96,7 @@ mod released;
 mod remembered_masters;
 mod restores;
 mod retries;
+mod reuse;
 mod roles;
 mod secrets;
 mod secrets_commands;

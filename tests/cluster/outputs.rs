@@ -85,12 +85,17 @@ fn mistake_does_not_empty_a_result_and_dropped_results_are_counted() {
     folder.run(&format!("{line} cat"), 0);
     folder.refuses(&format!("{line} cat --bets"), 8, "the earlier result stays");
     folder.refuses(&format!("{EACH} -- cat {{}}"), 2, "can leave no result");
+    folder.refuses(
+        &format!("{EACH} -- true {{out}}"),
+        2,
+        "earlier results stay",
+    );
     let mapper = "run exec in --output out --overwrite --keep-going -p mapper=false";
     folder.refuses(mapper, 8, "the earlier result stays");
     assert_eq!(results(&out), json!({"a": "a\n", "b": "b\n", "c": "c\n"}));
 
     fs::remove_file(folder.dir.path().join("in/c")).unwrap();
-    folder.refuses(&format!("{line} grep a"), 8, "dropped 2 earlier results");
+    folder.refuses(&format!("{line} grep a"), 8, "2 dropped");
     assert_eq!(results(&out), json!({"a": "a\n"}));
 }
 
@@ -99,7 +104,8 @@ fn messages_name_skipped_files_unreadable_inputs_and_failed_commands() {
     let folder = Folder::new(&[("in/a", "a"), ("in/x/_DSC1", "b"), ("in/_SUCCESS", "")]);
     folder.refuses("each in -- cat", 0, "skipped in/x/_DSC1: ");
     assert_eq!(folder.run("each 'in/**' -- cat", 0).stdout, b"ab");
-    folder.refuses("each in -- touch {}", 0, "the command left no result");
+    folder.refuses("each in -- touch {}", 2, "works on a copy");
+    folder.refuses("each in -- true", 0, "1 left no result");
     let said = describe(&folder.run("each in -- false", 1));
     assert!(
         said.contains(": in/a: command `false` exited with code 1"),

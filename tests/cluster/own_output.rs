@@ -145,11 +145,8 @@ fn one_input_runs_again_and_the_results_of_the_others_stay() {
         0,
         "kept 2 results that another command",
     );
-    folder.refuses(
-        &format!("each in/a {flags} {SHOUT}"),
-        0,
-        "--keep-others keeps",
-    );
+    folder.run(&format!("each in/a {flags} {SHOUT}"), 0);
+    assert_eq!(results(&dir.join("out")), before);
     folder.refuses(
         &format!("each in --output out --keep-others {SHOUT}"),
         2,

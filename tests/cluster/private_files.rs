@@ -31,7 +31,7 @@ const SIGNATURE: &str = "mark-of-the-signature";
 
 /// Copies its input and its secret into its working directory, and waits for the file `$2`.
 const HOLD: &str =
-    r#"cat "$1" >copy; echo "$TOKEN" >>copy; until [ -e "$2" ]; do sleep 0.05; done"#;
+    r#"cat "$1" >copy; echo "$TOKEN" >>copy; until [ -e "$2" ]; do sleep 0.05; done; rm copy"#;
 
 /// Keeps a cache and items, and waits in a function for the file that its argument names.
 const FLOW: &str = r#"

@@ -40,7 +40,7 @@ def test_only_changed_inputs_and_edited_results_run_again(place: Place, vivat: V
     assert place.top_names() == {"in", "out"}
 
 
-def test_results_of_other_inputs_stay_only_with_keep_others(place: Place, vivat: Vivat) -> None:
+def test_results_of_other_inputs_stay(place: Place, vivat: Vivat) -> None:
     place.write({"in/a": b"one", "in/b": b"two"})
     vivat.run(stamp(place.url("in"), place.url("out")))
     first = result(place)
@@ -50,8 +50,8 @@ def test_results_of_other_inputs_stay_only_with_keep_others(place: Place, vivat:
     second = result(place)
     assert second["a"].startswith(b"changed ") and second["b"] == first["b"]
 
-    assert "--keep-others" in vivat.run(stamp(place.url("in/a"), place.url("out")))
-    assert result(place) == {"a": second["a"]}
+    vivat.run(stamp(place.url("in/a"), place.url("out")))
+    assert result(place) == second
 
 
 def test_job_does_not_read_its_own_result_below_its_input(place: Place, vivat: Vivat) -> None:

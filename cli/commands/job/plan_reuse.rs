@@ -69,10 +69,16 @@ impl Reuse {
             Some(client) => replaced_dataset(client, draft).await?.map(|view| view.id),
             None => None,
         };
+        // Workers may have other programs than this machine.
+        let programs = match client {
+            Some(_) => None,
+            None => vivat_exec::hash_programs(&spec.steps[0]),
+        };
         let counts = preview_reuse(
             spec.clone(),
             &draft.own_output(),
             build_program(&spec.steps[0])?.1,
+            programs,
             client,
             replaced,
         )

@@ -1,6 +1,6 @@
 //! Remarks on what commands have left, and on likely mistakes in how a job was typed.
 
-use vivat_shared::details::{Details, ForeignPlaceholder, LeftFile, MisleadingOutput};
+use vivat_shared::details::{Details, LeftFile, MisleadingOutput};
 use vivat_shared::view::JobView;
 
 use crate::details::Remark;
@@ -8,13 +8,16 @@ use crate::details::Remark;
 /// Returns all of these remarks.
 pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = likely_mistakes(&job.details);
-    remarks.extend(job.details.get().map(left_files));
+    // Otherwise the error names the file.
+    if crate::failed_inputs::check_printed(job).is_ok() {
+        remarks.extend(job.details.get().map(left_files));
+    }
     remarks
 }
 
 /// Returns the remarks that are known before the job runs.
 pub fn likely_mistakes(details: &Details) -> Vec<Remark> {
-    let mut remarks = Vec::from_iter(details.all().map(foreign_placeholder));
+    let mut remarks = Vec::new();
     let MisleadingOutput {
         name,
         has_tilde,
@@ -32,13 +35,6 @@ pub fn likely_mistakes(details: &Details) -> Vec<Remark> {
         remarks.push(Remark::new("misnamed-output", text));
     }
     remarks
-}
-
-pub(crate) fn foreign_placeholder(
-    ForeignPlaceholder { typed, advice }: ForeignPlaceholder,
-) -> Remark {
-    let text = format!("{typed} is a placeholder of GNU parallel, and is not replaced: {advice}");
-    Remark::new("foreign-placeholder", text)
 }
 
 fn left_files(

@@ -3,12 +3,11 @@
 //! [`crate::remarks`] passes them to the command line, `job show`, JSON, the page and Python.
 
 use serde::Serialize;
-use vivat_shared::commands::SERVES;
 use vivat_shared::details::{
     AbsentColumn, Details, DialectRemark, DroppedCounters, EmptyInput, FirstLoad, GoneFiles,
-    HiddenNames, HiddenObjects, Inputs, LoadFiles, NewColumn, NewTable, OutdatedResults,
-    OverruledWorker, ReplacedInputs, RetypedColumn, UncheckedAbsence, UndeletedFiles,
-    UnguardedOutput, UnguardedTable, WidenedColumn, WrittenFiles,
+    HiddenNames, HiddenObjects, LoadFiles, NewColumn, NewTable, OutdatedResults, OverruledWorker,
+    ReplacedInputs, RetypedColumn, UncheckedAbsence, UndeletedFiles, UnguardedOutput,
+    UnguardedTable, WidenedColumn, WrittenFiles,
 };
 use vivat_shared::health::HealthCause;
 use vivat_shared::ids::WorkerId;
@@ -216,7 +215,7 @@ fn guessed_types(job: &JobView) -> Option<Remark> {
 }
 
 fn result_remarks(job: &JobView) -> Vec<Remark> {
-    let (inputs, mut remarks) = (job.details.sums::<Inputs>(), Vec::new());
+    let mut remarks = Vec::new();
     if job.short_blocks > 0 {
         let blocks = counted(job.short_blocks.into(), "block");
         let text = format!(
@@ -225,9 +224,6 @@ fn result_remarks(job: &JobView) -> Vec<Remark> {
         );
         remarks.push(Remark::new("short-blocks", text));
     }
-    if inputs.results_dropped > 0 {
-        remarks.push(dropped_results(inputs.results_dropped));
-    }
     if let Some(OutdatedResults { count }) = job.details.get() {
         let results = counted(count, "result");
         let text = format!(
@@ -235,16 +231,6 @@ fn result_remarks(job: &JobView) -> Vec<Remark> {
              inputs makes them again"
         );
         remarks.push(Remark::new("outdated-results", text));
-    }
-    // Python's functions may well return nothing. Lists lack the steps that tell them apart.
-    let steps = &job.submission.steps;
-    let has_commands = !steps.is_empty()
-        && !steps
-            .iter()
-            .any(|step| step.parameters.contains_key(SERVES));
-    if inputs.without_result > 0 && inputs.without_result == inputs.succeeded && has_commands {
-        let text = "the command left no result; {} is a copy, and changes to it are lost";
-        remarks.push(Remark::new("no-result", text));
     }
     remarks.extend(job.details.get().map(undeleted_files));
     if job.details.get::<UnguardedOutput>().is_some() {
@@ -261,6 +247,7 @@ pub fn undeleted_files(
         count,
         first,
         reason,
+        ..
     }: UndeletedFiles,
 ) -> Remark {
     let files = counted(count, "earlier file");
@@ -296,18 +283,6 @@ pub fn hidden_names(
          {pattern} reads them"
     );
     Remark::new("hidden-names", text)
-}
-
-/// Says how many files of the earlier result are gone.
-pub fn dropped_results(count: u64) -> Remark {
-    let results = counted(count, "earlier result");
-    Remark::new(
-        "dropped-results",
-        format!(
-            "dropped {results} that no input of this run gave; --reuse --keep-others keeps those \
-             of inputs that are not named"
-        ),
-    )
 }
 
 /// Says so if the job lacks some of the user's counters. It is shown with the counters, because

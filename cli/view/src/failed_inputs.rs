@@ -7,8 +7,9 @@ use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use vivat_client::LeaderClient;
 use vivat_client::data::Workers;
+use vivat_shared::cause::FailureCause;
 use vivat_shared::compat;
-use vivat_shared::details::Inputs;
+use vivat_shared::details::{Inputs, UndeletedFiles, UnprintedWork};
 use vivat_shared::failed_inputs::{FailedInput, FailedInputs};
 use vivat_shared::logs::{LogEntry, failed_inputs_block};
 use vivat_shared::masking::mask;
@@ -18,6 +19,7 @@ use vivat_shared::view::{JobState, JobView, RunningCounts};
 
 use crate::failure::{Failure, exit};
 use crate::logs;
+use crate::quantity::counted;
 
 /// How many an error names, if all can be found elsewhere.
 pub const NAMED_MAX: usize = 10;
@@ -152,17 +154,60 @@ pub async fn list_if_quick(client: &LeaderClient, job: &JobView) -> Vec<FailedIn
     listed.ok().and_then(Result::ok).unwrap_or_default()
 }
 
+/// Checks that the work of an `each` without an output is not lost. Such a job may have no commit
+/// that could refuse it.
+///
+/// # Errors
+///
+/// Exit 2 if its commands have printed nothing, and have written files.
+pub fn check_printed(job: &JobView) -> Result<(), Failure> {
+    let inputs = job.details.sums::<Inputs>();
+    match job.details.get() {
+        Some(UnprintedWork { path })
+            if job.state == JobState::Succeeded && inputs.without_result == inputs.succeeded =>
+        {
+            Err(FailureCause::no_result(Some(&path)).into())
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Checks that no replaced file is left among those of a new result.
+///
+/// # Errors
+///
+/// Exit 8 if a store has refused to delete some.
+pub fn check_deleted(files: Option<UndeletedFiles>) -> Result<(), Failure> {
+    let Some(files) = files.filter(|files| files.are_visible) else {
+        return Ok(());
+    };
+    let message = format!(
+        "the result is written, but other tools also read {} beside it, like `{}`",
+        counted(files.count, "replaced file"),
+        shown(&files.first)
+    );
+    Err(
+        Failure::new("undeleted-files", exit::INPUTS_FAILED, message)
+            .hint("delete them, or let the job's credentials delete objects and run it again"),
+    )
+}
+
 /// Names the failed inputs of a job that has ended. `others` says where all of them are listed.
 /// Without such a place, all are named.
 ///
 /// # Errors
 ///
-/// Exit 8 if the job has succeeded without some inputs, and 1 if it has failed.
+/// Exit 8 if the job has succeeded without some inputs, and 1 if it has failed. Also those of
+/// [`check_printed`] and [`check_deleted`].
 pub async fn check_with(
     client: &LeaderClient,
     job: &JobView,
     others: Option<String>,
 ) -> Result<(), Failure> {
+    if job.state == JobState::Succeeded {
+        check_printed(job)?;
+        check_deleted(job.details.get())?;
+    }
     let InputCounts { total, failed, .. } = InputCounts::new(job);
     let mut failure = match crate::hints::check_success(job) {
         ended if failed == 0 || job.state == JobState::Cancelled => return ended,

@@ -39,7 +39,7 @@ pub mod exit {
     pub const NOT_ALLOWED: u8 = 6;
     /// The job was cancelled, a question was not confirmed, or Ctrl-C ended an upload or a fetch.
     pub const CANCELLED: u8 = 7;
-    /// The job is done, but `--keep-going` has left out inputs that failed.
+    /// The job is done, but `--keep-going` has left out inputs, or replaced objects remain.
     pub const INPUTS_FAILED: u8 = 8;
     /// A master or worker has failed in itself. Start it again.
     pub const FATAL: u8 = 70;

@@ -58,11 +58,6 @@ pub fn hint(job: &JobView, failure: &JobFailure) -> String {
     if let Some(hint) = hint_of_outage(&job.details, &failure.cause) {
         return hint;
     }
-    if let Some(placeholder) = job.details.get()
-        && hint_of_each(job, &failure.cause).is_some()
-    {
-        return crate::commands::foreign_placeholder(placeholder).text;
-    }
     if crate::installation::error(&failure.cause).is_some() {
         return hint_of(&failure.cause);
     }

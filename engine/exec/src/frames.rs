@@ -17,7 +17,7 @@ pub(super) const END: u8 = b'E';
 pub(super) const FILE: u8 = b'F';
 /// From the launcher: that result has this mode (four bytes, little-endian).
 pub(super) const MODE: u8 = b'M';
-/// From the launcher: the command has left a file with this path, which is no result.
+/// From the launcher: the command has written a file with this path, which is no result.
 pub(super) const LEFT: u8 = b'W';
 /// From the process: it must get no further input.
 pub(super) const LAST: u8 = b'L';

@@ -15,7 +15,7 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, ioctl_fionread, retry_on_intr};
@@ -60,6 +60,8 @@ struct Launcher {
     out: BufWriter<File>,
     errors: OwnedFd,
     piece: Vec<u8>,
+    /// The current input has given a file in `{out}`, or bytes on standard output.
+    has_result: bool,
 }
 
 /// Serves inputs until the supervisor kills this process.
@@ -81,6 +83,7 @@ pub(crate) fn become_launcher(
         out: BufWriter::new(output.into()),
         errors,
         piece: Vec::new(),
+        has_result: false,
     };
     loop {
         if let Err(error) = launcher.serve(&folders) {
@@ -99,6 +102,8 @@ impl Launcher {
         frames::read(&mut self.source, &mut self.piece)?;
         let launch: Launch = binary::decode(&self.piece).map_err(io::Error::other)?;
         self.receive(&launch)?;
+        let received = file_state(&launch.path);
+        self.has_result = false;
         let report = self.run(&launch)?;
         // A command that found the disk full may have failed, or left a result that is cut short.
         if rustix::fs::statvfs(".").is_ok_and(|disk| disk.f_blocks > 0 && disk.f_bavail == 0) {
@@ -115,7 +120,13 @@ impl Launcher {
             },
             report => (REPORT, postcard::to_vec(&report).map_err(io::Error::other)?),
         };
-        if let Some(path) = folders.iter().find_map(|folder| left_file(folder, &launch)) {
+        // A command that has a result may use its copy up.
+        let left = if !self.has_result && file_state(&launch.path) != received {
+            Some(PathBuf::from(&launch.path))
+        } else {
+            folders.iter().find_map(|folder| left_file(folder, &launch))
+        };
+        if let Some(path) = left {
             frames::write(&mut self.out, LEFT, path.as_os_str().as_bytes())?;
         }
         let is_alone = matches!(wait(WaitOptions::NOHANG), Err(Errno::CHILD));
@@ -134,10 +145,12 @@ impl Launcher {
         while frames::read(&mut self.source, &mut self.piece)? == DATA {
             copy.write_all(&self.piece)?;
         }
-        let modified = launch
-            .modified_ns
-            .map(|ns| UNIX_EPOCH + Duration::from_nanos(ns));
-        modified.map_or(Ok(()), |time| copy.set_modified(time))
+        // Without a time of its own it gets an earlier one, so that a quick edit shows.
+        let modified = launch.modified_ns.map_or_else(
+            || SystemTime::now() - Duration::from_secs(1),
+            |ns| UNIX_EPOCH + Duration::from_nanos(ns),
+        );
+        copy.set_modified(modified)
     }
 
     fn run(&mut self, launch: &Launch) -> io::Result<Report> {
@@ -193,6 +206,7 @@ impl Launcher {
             retry_on_intr(|| poll(&mut fds, None))?;
             let has_ended = !fds[0].revents().is_empty();
             let bytes = ioctl_fionread(&output)?;
+            self.has_result |= bytes > 0;
             self.send((&mut output).take(bytes))?;
             if has_ended || bytes == 0 {
                 return Ok(());
@@ -211,6 +225,7 @@ impl Launcher {
                 if found.is_dir() {
                     folders.push(name);
                 } else if found.is_file() {
+                    self.has_result = true;
                     frames::write(&mut self.out, FILE, name.as_os_str().as_bytes())?;
                     // The usual mode is left to the output, which may have a default ACL.
                     let mode = found.mode() & 0o777;
@@ -238,6 +253,12 @@ impl Launcher {
             }
         }
     }
+}
+
+/// Returns what differs after a file was edited, replaced or deleted, or has got another mode.
+fn file_state(path: &str) -> Option<(u64, u64, u32, Option<SystemTime>)> {
+    let file = fs::symlink_metadata(path).ok()?;
+    Some((file.ino(), file.len(), file.mode(), file.modified().ok()))
 }
 
 /// Returns the mode that the umask gives to new files.

@@ -70,8 +70,9 @@ use settings::{COMBINE_FILES, Files, Role, Settings};
 
 pub use self::attach::attach_scripts;
 pub use each::{
-    BatchReader, COMMAND, ENTRY as EACH_ENTRY, ReadBatches, STDOUT, add_file_versions,
-    check_leaves_results, foreign_placeholders, is_served, uses_out,
+    BatchReader, COMMAND, ENTRY as EACH_ENTRY, LITERAL_BRACES, ReadBatches, STDOUT,
+    add_file_versions, check_leaves_results, foreign_placeholder, hash_programs, is_served,
+    uses_out,
 };
 pub use environment::{ENVIRONMENT_FOLDER, HAS_PACKAGES};
 pub use mask::Mask;

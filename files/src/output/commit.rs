@@ -11,7 +11,6 @@ use vivat_shared::attempt::{CommittedPart, OutputIdentity};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::job::JobSpec;
 use vivat_shared::shown::shown;
-use vivat_shared::task_settings::{self, KEEP_OTHERS};
 
 use super::abilities::separate_partitions;
 use super::faults::point;
@@ -136,6 +135,14 @@ impl Output {
             return Err(FailureCause::all_inputs_failed(&self.display));
         }
         new.journal.settle()?;
+        if let Err(cause) = new
+            .journal
+            .check_results(new.spec, before.has_result_files())
+        {
+            self.abandon();
+            return Err(cause);
+        }
+        let keeps_pending = new.journal.has_other_inputs;
 
         // Letter case cannot matter to numbered parts, or to one file, alone in their folder.
         let own = before.own_files();
@@ -178,8 +185,7 @@ impl Output {
         let dropped = dropped.map(|name| (*name).to_owned()).collect();
 
         let mut leftovers = before.jobs.clone();
-        let mut steps = new.spec.iter().flat_map(|spec| &spec.steps);
-        if steps.any(|step| task_settings::has(step, KEEP_OTHERS)) {
+        if keeps_pending {
             let needed = self.jobs_with_other_results(before, &manifest)?;
             leftovers.retain(|tag| !needed.contains(tag));
         }

@@ -10,19 +10,24 @@ mod conversion;
 mod names;
 mod recipe;
 
+use std::collections::HashSet;
+
 use serde::{Deserialize, Serialize};
 use vivat_engine::table_files::{FileFacts, Rewrite, TableDefinition};
 use vivat_shared::attempt::Counters;
 use vivat_shared::cause::FailureCause;
+use vivat_shared::commands::saves_records;
 use vivat_shared::compat;
 use vivat_shared::details::{Details, Schemas};
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::DatasetId;
+use vivat_shared::job::JobSpec;
+use vivat_shared::task_settings::names_results;
 
 pub use self::conversion::{Conversion, OwnSchemas};
 pub(crate) use self::names::folders_of;
 pub use self::names::is_marker;
-pub use self::names::{JOB_MARKER, MANIFEST, SUCCESS, check_distinct, is_allowed};
+pub use self::names::{JOB_MARKER, MANIFEST, SUCCESS, check_beside, check_distinct, is_allowed};
 pub use self::recipe::Recipe;
 
 /// What the keys of files and journals begin with until they are committed.
@@ -63,9 +68,15 @@ pub struct Record {
     /// Why it has none, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<FailedInput>,
-    /// The job has not named this input, and `--keep-others` has kept its record.
+    /// A file that its command has written or changed, instead of giving a result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_file: Option<String>,
+    /// The job has not listed this input, and `--reuse` has kept its record.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_other: bool,
+    /// That input is gone, or has a copy among the job's. So new results may take its names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub gives_way: bool,
 }
 
 impl Record {
@@ -96,6 +107,17 @@ impl Record {
             self.schema_number()
                 .is_none_or(|schema| schemas.require(schema, conversion))
         })
+    }
+
+    /// Returns the name of each result, with the input.
+    fn result_names(&self) -> impl Iterator<Item = (&str, &str)> + Clone {
+        self.files
+            .iter()
+            .map(|file| (file.name.as_str(), self.input.as_str()))
+    }
+
+    fn has_bytes(&self) -> bool {
+        self.files.iter().any(|file| file.bytes > 0)
     }
 
     fn schema_number(&self) -> Option<u64> {
@@ -183,6 +205,12 @@ pub struct Journal {
     /// No input of the attempt has succeeded. An attempt that writes a part records only failures.
     #[serde(default)]
     pub has_no_success: bool,
+    /// The new result lacks files of the earlier one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drops_results: bool,
+    /// Earlier jobs had inputs that this one does not name. Their pending results stay.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_other_inputs: bool,
     /// The Delta table for which the files were written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub table: Option<TableDefinition>,
@@ -222,14 +250,62 @@ impl Journal {
         self.named().next().is_some() && self.named().all(|record| record.failure.is_some())
     }
 
+    /// Adds the journal of another attempt.
+    pub fn append(&mut self, other: Self) {
+        self.inputs.extend(other.inputs);
+        self.drops_results |= other.drops_results;
+        self.has_other_inputs |= other.has_other_inputs;
+    }
+
     /// Puts the records of several attempts in order, and checks the names of their files.
     pub fn settle(&mut self) -> Result<(), FailureCause> {
+        if self.inputs.iter().any(|record| record.gives_way) {
+            let taken: HashSet<String> = self
+                .named()
+                .flat_map(|record| &record.files)
+                .map(|file| file.name.clone())
+                .collect();
+            self.inputs.retain(|record| {
+                !record.gives_way || !record.files.iter().any(|file| taken.contains(&file.name))
+            });
+        }
         self.inputs.sort_by_key(|record| record.number);
-        check_distinct(self.inputs.iter().flat_map(|record| {
-            record
-                .files
-                .iter()
-                .map(|file| (file.name.as_str(), record.input.as_str()))
-        }))
+        let named = self.inputs.iter().filter(|record| !record.is_other);
+        check_beside(&self.inputs, named.flat_map(Record::result_names))
+    }
+
+    /// Refuses a job of `each` whose command has given no result for any input, if it has written
+    /// elsewhere or would delete earlier results (S20). `replaces_files` if the output has some.
+    ///
+    /// One input without a result is no mistake if the same command has given one for another.
+    pub fn check_results(
+        &self,
+        spec: Option<&JobSpec>,
+        replaces_files: bool,
+    ) -> Result<(), FailureCause> {
+        // A flow whose inputs have no rows rightly saves no files.
+        let step = spec.and_then(|spec| spec.steps.last());
+        if !step.is_some_and(|step| names_results(step) && !saves_records(step)) {
+            return Ok(());
+        }
+        let Some(first) = self.named().find(|record| record.failure.is_none()) else {
+            return Ok(());
+        };
+        let mut records = self
+            .inputs
+            .iter()
+            .filter(|record| !record.is_other || record.made_with.is_like(&first.made_with));
+
+        // Standard output is a file even if nothing was printed.
+        if let Some(path) = self.named().find_map(|record| record.left_file.as_deref())
+            && !records.clone().any(Record::has_bytes)
+        {
+            return Err(FailureCause::no_result(Some(path)));
+        }
+        let drops_results = self.drops_results || self.files().next().is_none();
+        if replaces_files && drops_results && records.all(|record| record.files.is_empty()) {
+            return Err(FailureCause::no_result(None));
+        }
+        Ok(())
     }
 }

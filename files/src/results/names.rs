@@ -6,7 +6,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::is_contained;
 use vivat_shared::shown::shown;
 
-use super::PENDING;
+use super::{PENDING, Record};
 
 /// The file that lists the parts of a result.
 pub const MANIFEST: &str = "_manifest.json";
@@ -30,6 +30,31 @@ pub fn is_allowed(name: &str) -> bool {
 /// Returns the folders above a name, the outermost first.
 pub(crate) fn folders_of(name: &str) -> impl Iterator<Item = &str> {
     name.match_indices('/').map(|(end, _)| &name[..end])
+}
+
+/// Like [`check_distinct`], beside the results of those `records` that are of other inputs.
+pub fn check_beside<'t>(
+    records: &'t [Record],
+    results: impl Iterator<Item = (&'t str, &'t str)> + Clone,
+) -> Result<(), FailureCause> {
+    let kept = records
+        .iter()
+        .filter(|record| record.is_other && !record.gives_way)
+        .flat_map(Record::result_names);
+    let makers: HashMap<&str, &str> = kept.clone().collect();
+    for (name, input) in results.clone() {
+        if let Some(other) = makers.get(name) {
+            let detail = format!(
+                "it and {}, an input of an earlier run, both give the result `{}`; delete that \
+                 result, or replace all with --overwrite instead of --reuse",
+                shown(other),
+                shown(name)
+            );
+            let path = input.to_owned();
+            return Err(FailureCause::InvalidInput { path, detail });
+        }
+    }
+    check_distinct(kept.chain(results))
 }
 
 /// Checks that results can stand side by side. Each comes with its input.

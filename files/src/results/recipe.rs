@@ -12,13 +12,16 @@ use vivat_shared::job::StepSpec;
 use vivat_shared::{input_list, task_settings};
 use xxhash_rust::xxh3::Xxh3;
 
-/// Two hashes, so that a plan can say which has changed.
+/// Several hashes, so that a plan can say which has changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recipe {
     /// Of the program and its parameters.
     pub command: String,
     /// Of the names and bytes of the side files.
     pub side_files: String,
+    /// Of the programs that a command finds in `PATH`. Records before release 0.8.0 lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub programs: Option<String>,
 }
 
 impl Recipe {
@@ -47,7 +50,19 @@ impl Recipe {
         Ok(Self {
             command: text(&command),
             side_files: text(&side_files),
+            programs: None,
         })
+    }
+
+    /// Returns true if both have the same command. Its programs count only if both know them.
+    pub fn has_command_of(&self, other: &Self) -> bool {
+        let programs = self.programs.as_ref().zip(other.programs.as_ref());
+        self.command == other.command && programs.is_none_or(|(own, other)| own == other)
+    }
+
+    /// Returns true if both make the same results of an input.
+    pub fn is_like(&self, other: &Self) -> bool {
+        self.has_command_of(other) && self.side_files == other.side_files
     }
 
     /// Lets results depend on the columns of the table that all inputs form, if they form one.

@@ -1,7 +1,6 @@
 //! Decides which inputs must run. When in doubt, an input runs again.
 
 use std::collections::{HashMap, HashSet};
-use std::path::{Component, Path, PathBuf};
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::ids::DatasetId;
@@ -30,25 +29,25 @@ pub enum Reason {
     New,
     /// It is no longer an input, so its results are dropped.
     Gone,
-    /// It is not named, and `--keep-others` keeps its results.
+    /// It is not named, or its folder is empty, so its results stay.
     Other,
 }
 
 /// A record of an earlier run.
 #[derive(Debug)]
-struct Candidate {
-    record: Record,
+pub(super) struct Candidate {
+    pub(super) record: Record,
     /// The job may keep its files.
     may_keep: bool,
     /// It is in the manifest, and not only in a journal.
-    is_committed: bool,
+    pub(super) is_committed: bool,
 }
 
 /// The records of earlier runs.
 #[derive(Debug, Default)]
 pub struct Earlier {
     /// The records of each input. That of the manifest comes first.
-    records: HashMap<String, Vec<Candidate>>,
+    pub(super) records: HashMap<String, Vec<Candidate>>,
     /// Where their files are. Those of a dataset cannot change.
     output: Option<(Output, Contents)>,
     /// The names of the result's files, by the names of their inputs.
@@ -56,7 +55,7 @@ pub struct Earlier {
     /// The names of the result's files that no input of this job has taken over yet.
     unclaimed: HashSet<String>,
     /// The result is parts or partitions, which belong to no single input.
-    lacks_records: bool,
+    pub(super) lacks_records: bool,
 }
 
 impl Earlier {
@@ -129,6 +128,7 @@ impl Earlier {
 
     fn add(&mut self, mut candidate: Candidate) {
         candidate.record.is_other = false;
+        candidate.record.gives_way = false;
         for file in &mut candidate.record.files {
             // Without its stamp, a result is compared by its checksum.
             file.stamp.take_if(|stamp| !is_precise(stamp));
@@ -139,84 +139,13 @@ impl Earlier {
             .push(candidate);
     }
 
-    /// Gives known inputs their earlier names, so that `in/x/a` alone has its results where the
-    /// folder `in` has put them. Returns the position of each input; new ones come last.
-    pub fn restore_names<'i>(&self, inputs: impl Iterator<Item = &'i mut Input>) -> Vec<u32> {
-        let known: HashMap<PathBuf, &Record> = self
-            .records
-            .values()
-            .filter_map(|candidates| candidates.first())
-            .map(|candidate| (without_dots(&candidate.record.input), &candidate.record))
-            .collect();
-        let by_real_path: HashMap<&String, &Record> = known
-            .values()
-            .filter_map(|record| Some((record.path_hash.as_ref()?, *record)))
-            .collect();
-        let mut free_numbers = known
-            .values()
-            .map(|record| record.number + 1)
-            .max()
-            .unwrap_or(0)..;
-
-        let mut numbers = Vec::new();
-        for input in inputs {
-            let record = known
-                .get(&without_dots(&input.file.display))
-                .or_else(|| known.get(Path::new(&input.file.path)))
-                .or_else(|| by_real_path.get(&input.path_hash()?));
-            let Some(record) = record else {
-                numbers.extend(free_numbers.next());
-                continue;
-            };
-            input.file.display.clone_from(&record.input);
-            // An input that could not be listed has got no name.
-            if !record.name.is_empty() {
-                input.name.clone_from(&record.name);
-            }
-            numbers.push(record.number);
+    /// Keeps the results of an input that the job has not listed. If the user has edited or deleted
+    /// some, the record says so, and its input runs again when a job names it.
+    pub(super) fn keep_other(&mut self, record: &mut Record) -> Result<(), FailureCause> {
+        record.is_other = true;
+        for file in &record.files {
+            self.unclaimed.remove(&file.name);
         }
-        numbers
-    }
-
-    /// Takes the committed records of all inputs but the `named` ones, whatever made their results.
-    ///
-    /// # Errors
-    ///
-    /// The result at `place` has no records, or one of its files cannot be read.
-    pub fn take_others<'n>(
-        &mut self,
-        named: impl Iterator<Item = &'n str>,
-        place: &str,
-    ) -> Result<Vec<Record>, FailureCause> {
-        if self.lacks_records {
-            let reason = "its files belong to no single inputs, so --keep-others cannot keep them";
-            return Err(FailureCause::output_conflict(place, reason));
-        }
-        let named: HashSet<PathBuf> = named.map(without_dots).collect();
-        let mut others: Vec<Record> = self
-            .records
-            .extract_if(|input, _| !named.contains(&without_dots(input)))
-            .flat_map(|(_, candidates)| candidates)
-            .filter(|candidate| candidate.is_committed)
-            .map(|candidate| Record {
-                is_other: true,
-                ..candidate.record
-            })
-            .collect();
-        others.sort_by_key(|record| record.number);
-
-        for record in &mut others {
-            for file in &record.files {
-                self.unclaimed.remove(&file.name);
-            }
-            self.accept_edits(record)?;
-        }
-        Ok(others)
-    }
-
-    /// Lets a record describe results that the user has edited or deleted. Its input then runs
-    /// again when a job names it.
-    fn accept_edits(&self, record: &mut Record) -> Result<(), FailureCause> {
         let Some((output, contents)) = &self.output else {
             return Ok(());
         };
@@ -260,6 +189,10 @@ impl Earlier {
                     record.path_hash = input.path_hash();
                 }
                 record.stamp.clone_from(&input.stamp);
+                // An older record gains the programs.
+                if record.made_with.programs.is_none() {
+                    record.made_with.programs.clone_from(&recipe.programs);
+                }
                 return Ok(record);
             }
         }
@@ -310,7 +243,7 @@ impl Earlier {
             Reason::Failed
         } else if input.version.is_empty() || !is_same {
             Reason::Changed
-        } else if record.made_with.command != recipe.command {
+        } else if !record.made_with.has_command_of(recipe) {
             Reason::CommandChanged
         } else if record.made_with.side_files != recipe.side_files {
             Reason::SideFilesChanged
@@ -334,16 +267,8 @@ impl Earlier {
     }
 }
 
-/// Returns a path without `./` and doubled slashes.
-fn without_dots(path: &str) -> PathBuf {
-    Path::new(path)
-        .components()
-        .filter(|part| *part != Component::CurDir)
-        .collect()
-}
-
 /// A new link or mode changes the stamp, too, so the bytes decide then.
-fn has_same_bytes(record: &Record, input: &Input) -> bool {
+pub(super) fn has_same_bytes(record: &Record, input: &Input) -> bool {
     record.stamp == input.stamp && input.stamp.as_deref().is_none_or(is_precise)
         || record.xxh3.is_some() && record.xxh3 == Recipe::hash_of(&input.file.path)
 }

@@ -103,8 +103,7 @@ impl Input {
         self.stamp.as_ref()?;
         let path = Path::new(&self.file.path);
         let real = path.parent()?.canonicalize().ok()?.join(path.file_name()?);
-        let hash = xxh3_64(real.as_os_str().as_encoded_bytes());
-        Some(format!("{hash:016x}"))
+        Some(hash_path(&real))
     }
 
     /// Returns the hash of the bytes that a task has just read. Returns `None` if the file was
@@ -119,6 +118,11 @@ impl Input {
         self.name
             .split_at(self.name.rfind('/').map_or(0, |at| at + 1))
     }
+}
+
+/// Returns the [`Record::path_hash`] of a path whose folder has no links.
+pub(super) fn hash_path(real: &Path) -> String {
+    format!("{:016x}", xxh3_64(real.as_os_str().as_encoded_bytes()))
 }
 
 /// Returns the path of a file below the folder that `typed` names, or in which its glob begins. A

@@ -9,14 +9,15 @@ use vivat_shared::ids::{DatasetId, JobId};
 use vivat_shared::job::JobSpec;
 use vivat_shared::task_settings::{self, KEEP_OTHERS};
 
-use super::{Earlier, Reason, named_inputs};
+use super::{Earlier, Listing, Reason, named_inputs};
 use crate::output::{Layout, Output, Owner};
 use crate::remote::{Stores, off_runtime};
 use crate::results::Recipe;
-use crate::source::{OwnOutput, files_of, waiting};
+use crate::source::{OwnOutput, empty_folders, files_of, waiting};
 
 /// Counts the inputs of a job by the reason why they would run, or would not. `program` is that of
-/// its only step, and `replaced` the dataset that has the output's name. Side files must be local.
+/// its only step, `programs` is [`Recipe::programs`], and `replaced` the dataset that has the
+/// output's name. Side files must be local.
 ///
 /// # Errors
 ///
@@ -25,6 +26,7 @@ pub async fn preview_reuse(
     spec: JobSpec,
     own: &OwnOutput,
     program: Box<dyn Executable>,
+    programs: Option<String>,
     leader: Option<&LeaderClient>,
     replaced: Option<DatasetId>,
 ) -> Result<BTreeMap<Reason, u64>, FailureCause> {
@@ -54,14 +56,22 @@ pub async fn preview_reuse(
         }
         let side_files = spec.side_files.iter();
         let side_files = side_files.map(|it| (it.name.clone(), it.location.path.clone().into()));
-        let recipe = Recipe::new(step, program, &side_files.collect())?;
+        let recipe = Recipe {
+            programs,
+            ..Recipe::new(step, program, &side_files.collect())?
+        };
         let mut inputs = named_inputs(listed);
-        if task_settings::has(step, KEEP_OTHERS) {
-            earlier.restore_names(inputs.iter_mut());
-            let named = inputs.iter().map(|input| input.file.display.as_str());
-            let others = earlier.take_others(named, &spec.output.display(JobId(0)))?;
-            counts.insert(Reason::Other, others.len() as u64);
-        }
+        let listing = Listing {
+            patterns: spec.inputs.clone(),
+            uploaded: Vec::new(),
+            empty_folders: empty_folders(&spec.inputs)?,
+            failed: Vec::new(),
+            keeps_all: task_settings::has(step, KEEP_OTHERS),
+            output: spec.output.display(JobId(0)),
+            may_look: &|_| true,
+        };
+        let others = earlier.take_others(&mut Vec::from_iter(&mut inputs), &listing)?;
+        counts.insert(Reason::Other, others.records.len() as u64);
         for input in inputs {
             let reason = earlier.take(&input, &recipe).err();
             *counts

@@ -78,7 +78,8 @@ pub struct FoundFile {
 }
 
 /// Passes each name that [`list_inputs`] would return to `take`, with the file or the reason why
-/// it is no input. When `stopped` returns true the list ends early, and must not be used.
+/// it is no input. Returns the [`empty_folders`]. When `stopped` returns true the list ends early,
+/// and must not be used.
 ///
 /// # Errors
 ///
@@ -89,13 +90,14 @@ pub fn for_each_file(
     if_none: IfNone,
     stopped: &dyn Fn() -> bool,
     mut take: impl FnMut(&str, Result<FoundFile, FailureCause>) -> Result<(), FailureCause>,
-) -> Result<(), FailureCause> {
+) -> Result<Vec<String>, FailureCause> {
     let mut count = 0;
+    let mut empty = Vec::new();
     for pattern in patterns {
         let (count_before, mut has_skipped) = (count, false);
-        for found in expand(pattern, if_none, stopped)? {
+        for found in expand(pattern, if_none, stopped, &mut empty)? {
             if stopped() {
-                return Ok(());
+                return Ok(empty);
             }
             let file = look_at(&found);
             let is_link = file.as_ref().is_ok_and(|file| file.is_link);
@@ -115,7 +117,23 @@ pub fn for_each_file(
             if_none.answer::<()>(has_only_output(&pattern.display))?;
         }
     }
-    Ok(())
+    Ok(empty)
+}
+
+/// Returns the empty folders in which local patterns could match files, as the user would write
+/// them. Each may be the mount point of a file system that is missing.
+///
+/// # Errors
+///
+/// A folder cannot be listed.
+pub fn empty_folders(patterns: &[InputPattern]) -> Result<Vec<String>, FailureCause> {
+    let mut empty = Vec::new();
+    for pattern in patterns {
+        if pattern.dataset().is_none() && !is_url(&pattern.path) {
+            expand(pattern, IfNone::Pass, &|| false, &mut empty)?;
+        }
+    }
+    Ok(empty)
 }
 
 /// Reads the sample of a local file, from `open` if the caller has opened it. It renews size and
@@ -153,23 +171,25 @@ struct MatchedPath {
     display: String,
 }
 
+/// Returns the matches of a pattern, and adds its empty folders to `empty`.
 fn expand(
     pattern: &InputPattern,
     if_none: IfNone,
     stopped: &dyn Fn() -> bool,
+    empty: &mut Vec<String>,
 ) -> Result<Vec<MatchedPath>, FailureCause> {
     let path = PathBuf::from(&pattern.path);
     let display = pattern.display.clone();
     // If a file with exactly this name exists, the name is not a pattern.
     match fs::metadata(&path) {
-        Ok(metadata) if metadata.is_dir() => return below(pattern, if_none, stopped),
+        Ok(metadata) if metadata.is_dir() => return below(pattern, if_none, stopped, empty),
         Ok(_) => return Ok(vec![MatchedPath { path, display }]),
         Err(_) if path.is_symlink() => return Ok(vec![MatchedPath { path, display }]),
         Err(error) if is_absent(&error) => {}
         Err(error) => return Err(unreadable(display, &error)),
     }
     match Glob::from_pattern(pattern) {
-        Some(glob) => glob.expand(if_none, stopped),
+        Some(glob) => glob.expand(if_none, stopped, empty),
         None => if_none.answer(display),
     }
 }
@@ -180,6 +200,7 @@ fn below(
     pattern: &InputPattern,
     if_none: IfNone,
     stopped: &dyn Fn() -> bool,
+    empty: &mut Vec<String>,
 ) -> Result<Vec<MatchedPath>, FailureCause> {
     let typed = pattern.display.trim_end_matches('/');
     let glob = Glob {
@@ -197,6 +218,7 @@ fn below(
         let path = format!("{}: this directory contains no files", pattern.display);
         return if_none.answer(path);
     }
+    empty.extend(walk.empty.iter().map(|folder| glob.display_of(folder)));
     Ok(in_order(glob.found(walk.found)))
 }
 
@@ -247,6 +269,7 @@ impl<'p> Glob<'p> {
         &self,
         if_none: IfNone,
         stopped: &dyn Fn() -> bool,
+        empty: &mut Vec<String>,
     ) -> Result<Vec<MatchedPath>, FailureCause> {
         let display = &self.pattern.display;
         let patterns = Pattern::parse(self.rest).map_err(|detail| FailureCause::InvalidInput {
@@ -259,12 +282,13 @@ impl<'p> Glob<'p> {
             // In `{march,aprl}.log` both names are literal. Each is treated as if the user had
             // typed it alone, so a missing file is an error.
             if let Some(name) = pattern.literal().filter(|name| name != self.rest) {
-                found.append(&mut expand(&self.alone(&name), if_none, stopped)?);
+                found.append(&mut expand(&self.alone(&name), if_none, stopped, empty)?);
                 continue;
             }
             let mut walk = Walk::new(pattern, stopped);
             let walked = walk.begin(Path::new(self.directory));
             walked.map_err(|(path, error)| unreadable(self.display_of(&path), &error))?;
+            empty.extend(walk.empty.iter().map(|folder| self.display_of(folder)));
             has_directories |= !walk.directories.is_empty();
             found.append(&mut self.found(walk.found));
         }

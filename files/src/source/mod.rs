@@ -29,7 +29,7 @@ pub use describe::{
 };
 pub use hidden::hidden_names;
 pub use list::list_inputs;
-pub use list::{FoundFile, IfNone, add_sample, for_each_file, leave_empty_tables};
+pub use list::{FoundFile, IfNone, add_sample, empty_folders, for_each_file, leave_empty_tables};
 pub use own_output::OwnOutput;
 pub use parts::{Parts, part_of};
 pub use preview::{Cutting, InputPreview, Preview, preview};

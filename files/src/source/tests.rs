@@ -43,6 +43,27 @@ fn with_files(names: &[&str]) -> TempDir {
 }
 
 #[test]
+fn listing_knows_the_outermost_empty_folders_that_it_has_entered() {
+    let directory = tempfile::tempdir().unwrap();
+    for folder in ["in/full/spool", "in/nas/today", "in/marked"] {
+        fs::create_dir_all(directory.path().join(folder)).unwrap();
+    }
+    for file in ["in/full/a.csv", "in/marked/.keep"] {
+        fs::write(directory.path().join(file), "").unwrap();
+    }
+    for (written, expected) in [
+        ("in", vec!["in/full/spool", "in/marked", "in/nas"]),
+        ("in/*/a.csv", vec!["in/marked"]),
+        ("in/{full,marked}/*.csv", vec!["in/marked"]),
+        ("in/full/a.csv", vec![]),
+    ] {
+        let mut found = empty_folders(&[typed(directory.path(), written)]).unwrap();
+        found.sort();
+        assert_eq!(found, expected, "{written}");
+    }
+}
+
+#[test]
 fn matches_of_a_glob_are_sorted_and_keep_the_user_s_prefix() {
     let temp = with_files(&["data/b.txt", "data/a.txt", "data/.hidden.txt", "other.txt"]);
     let found = displays(&[

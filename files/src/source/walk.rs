@@ -2,6 +2,7 @@
 //!
 //! Symbolic links are followed, except links back to an ancestor directory, so every walk ends.
 
+use std::ffi::OsStr;
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -75,6 +76,9 @@ pub(super) struct Walk<'w> {
     pub(super) found: Vec<PathBuf>,
     /// The directories that match.
     pub(super) directories: Vec<PathBuf>,
+    /// The outermost directories that have only empty directories and names with a leading dot.
+    /// Each may be the mount point of a file system that is missing.
+    pub(super) empty: Vec<PathBuf>,
 }
 
 impl<'w> Walk<'w> {
@@ -88,6 +92,7 @@ impl<'w> Walk<'w> {
             above: Vec::new(),
             found: Vec::new(),
             directories: Vec::new(),
+            empty: Vec::new(),
         }
     }
 
@@ -99,6 +104,7 @@ impl<'w> Walk<'w> {
     }
 
     fn descend(&mut self, directory: &Path, reached: &Reached) -> Result<(), Unreadable> {
+        let found_before = self.found.len();
         // A literal name can be found even in a directory that may be entered but not listed.
         if let Some(names) = self.pattern.names(reached) {
             for name in names {
@@ -106,6 +112,9 @@ impl<'w> Walk<'w> {
                 if fs::symlink_metadata(&path).is_ok() {
                     self.visit(path, name, false, reached)?;
                 }
+            }
+            if self.found.len() == found_before && is_empty(directory) {
+                self.empty.push(directory.to_owned());
             }
             return Ok(());
         }
@@ -124,6 +133,8 @@ impl<'w> Walk<'w> {
             }
             Err(error) => return Err(fail(error)),
         };
+        let empty_before = self.empty.len();
+        let mut has_content = false;
         for entry in entries {
             let entry = entry.map_err(fail)?;
             // Invalid UTF-8 bytes match like ordinary characters, so such a name causes an error
@@ -131,6 +142,12 @@ impl<'w> Walk<'w> {
             let name = entry.file_name();
             let is_file = entry.file_type().is_ok_and(|kind| kind.is_file());
             self.visit(entry.path(), &name.to_string_lossy(), is_file, reached)?;
+            has_content =
+                has_content || !is_dot_name(&name) && self.empty.last() != Some(&entry.path());
+        }
+        if !has_content && self.found.len() == found_before {
+            self.empty.truncate(empty_before);
+            self.empty.push(directory.to_owned());
         }
         Ok(())
     }
@@ -186,6 +203,16 @@ impl<'w> Walk<'w> {
         self.above.pop();
         walked
     }
+}
+
+fn is_empty(directory: &Path) -> bool {
+    fs::read_dir(directory).is_ok_and(|mut entries| {
+        entries.all(|entry| entry.is_ok_and(|entry| is_dot_name(&entry.file_name())))
+    })
+}
+
+fn is_dot_name(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(b".")
 }
 
 fn identity(metadata: &Metadata) -> (u64, u64) {

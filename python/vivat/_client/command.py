@@ -29,8 +29,8 @@ from vivat.errors import InputsFailed, NotFound, Remark, UsageError, VivatError,
 _CLEANING_SECONDS = 10
 # Prints the boot id on macOS, where all processes see the same files.
 _MACOS_BOOT = ("/usr/sbin/sysctl", "-n", "kern.bootsessionuuid")
-# The exit code of a job that is done, but has left out inputs.
-_INPUTS_FAILED = 8
+# The error of a job that is done, but has left out inputs. It is only a warning.
+_INPUTS_FAILED = "inputs-failed"
 _NAMED_MAX = 10
 _holds_failed_inputs = ContextVar("holds_failed_inputs", default=False)
 _writes_scratch = ContextVar("writes_scratch", default=False)
@@ -113,7 +113,7 @@ class Command:
         warn_of_records(job or {}, user_depth())
         if process.returncode:
             error = _error(process.returncode, said, b"".join(printed))
-            if process.returncode != _INPUTS_FAILED or error.code == "all-inputs-failed":
+            if error.code != _INPUTS_FAILED:
                 try:
                     raise self._in_python(error, words) if isinstance(error, UsageError) else error
                 finally:

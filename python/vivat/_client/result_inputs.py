@@ -65,9 +65,14 @@ def refuse_lines(names: Iterable[str]) -> None:
         )
 
 
+def has_copies(names: Iterable[str]) -> bool:
+    """Returns true if some of these inputs are temporary copies of results."""
+    return any(isinstance(name, Place) and not name.result.place for name in names)
+
+
 def refuse_copies(names: Iterable[str]) -> None:
     """Refuses temporary inputs for a job that may outlive this process."""
-    if any(isinstance(name, Place) and not name.result.place for name in names):
+    if has_copies(names):
         raise usage("submit cannot read a temporary result", "save(path) it, and name that path")
 
 

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any
 from vivat import shuffles, sinks
 from vivat._client import scratch
 from vivat._client.command import cleaning_up, this_host, word_of
+from vivat._client.result_inputs import has_copies
 from vivat._client.secret_values import check_contents, own_values
 from vivat._packing import side_files
 from vivat._task import key_counts
@@ -347,8 +348,9 @@ class JobFile:
         if segment in self.needs:
             own["task.needs"] = word_of(self.needs[segment])
         # Such files are in another place each time.
-        if not segment and (self.has_pieces or (self.data and self.options.get("reuse"))):
-            own["task.known-by"] = "bytes" if self.has_pieces else "name"
+        is_temporary = bool(self.data) or has_copies(self.inputs)
+        if not segment and (self.has_pieces or (is_temporary and self.options.get("reuse"))):
+            own["task.known-by"] = "name" if self.data else "bytes"
         if segment == len(plan.steps) and isinstance(plan.sink, sinks.File):
             # New items of another type do not change the results of the others.
             known = replace(plan, item_types=tuple(filter(_is_own_type, plan.item_types)))

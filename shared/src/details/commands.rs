@@ -47,24 +47,47 @@ impl Detail for LeftFile {
     const RULE: Rule = Rule::ONE;
 }
 
-/// A line of `each` has a placeholder of GNU parallel, which stays as it is.
+/// A command of `each` without an output has printed nothing, and has written a file.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct ForeignPlaceholder {
-    /// Like `{.}`.
+pub struct UnprintedWork {
+    /// As in [`LeftFile`].
     #[prost(string, tag = "1")]
-    pub typed: String,
-    /// What to do instead.
-    #[prost(string, tag = "2")]
-    pub advice: String,
+    pub path: String,
 }
 
-impl Detail for ForeignPlaceholder {
-    const KIND: &'static str = "foreign-placeholders";
-    const RULE: Rule = Rule::list(8).with_scope(Scope::Job);
+impl Detail for UnprintedWork {
+    const KIND: &'static str = "unprinted-work";
+    const RULE: Rule = Rule::ONE;
+}
 
-    fn key(&self) -> String {
-        self.typed.clone()
-    }
+/// What the client has listed for an upload. `--reuse` tells by it which inputs are gone. If it is
+/// too large for a detail, none counts as gone.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct UploadedInputs {
+    /// The folders and globs, as the user wrote them.
+    #[prost(string, repeated, tag = "1")]
+    pub patterns: Vec<String>,
+    /// The empty folders below them.
+    #[prost(string, repeated, tag = "2")]
+    pub empty_folders: Vec<String>,
+}
+
+impl Detail for UploadedInputs {
+    const KIND: &'static str = "uploaded-inputs";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
+}
+
+/// The results that `--reuse` has kept of inputs that the job has not listed.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct OtherResults {
+    /// How many files.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+}
+
+impl Detail for OtherResults {
+    const KIND: &'static str = "other-results";
+    const RULE: Rule = Rule::ONE;
 }
 
 /// The name of the output promises something else than the job does.

@@ -195,6 +195,9 @@ pub struct UndeletedFiles {
     /// Why that one stays.
     #[prost(string, tag = "3")]
     pub reason: String,
+    /// They are among the result's files, where other tools read them.
+    #[prost(bool, tag = "4")]
+    pub are_visible: bool,
 }
 
 impl Detail for UndeletedFiles {
@@ -245,7 +248,7 @@ impl Detail for ReplacedInputs {
     const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
 }
 
-/// What `--keep-others` has kept, although another command or other side files made it.
+/// The [`OtherResults`](super::OtherResults) that another command or other side files made.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct OutdatedResults {
     /// How many files.

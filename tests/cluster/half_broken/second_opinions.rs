@@ -112,6 +112,31 @@ fn load_whose_planner_sees_an_empty_folder_loads_the_new_files() {
 }
 
 #[test]
+fn mount_below_an_input_is_read_although_one_worker_sees_an_empty_folder() {
+    let Some(mut cluster) = start_with_own_mounts() else {
+        return;
+    };
+    write(cluster.dir(), "in/local/1.txt", "a\n");
+    write(cluster.dir(), "in/nas/2.txt", "a\n");
+    // These are more than masters keep, and the good worker sees more of them than the bad one.
+    for number in 0..10 {
+        for folder in ["local", "nas"] {
+            let empty = cluster.path(&format!("in/{folder}/empty-{number}"));
+            fs::create_dir(empty).expect("the test owns it");
+        }
+    }
+    let _empty = break_mount(&mut cluster, "in/nas", BrokenMount::Empty);
+    let input = url(&cluster, "in");
+    repeat_until("a remark", |number| {
+        let name = format!("words-{number}");
+        let flags = format!("--reducers 1 {TO_BAD_WORKER} --output vivat://{name}");
+        let job = succeed(&cluster, &format!("submit word-count {input} {flags}"));
+        assert_eq!(printed(&cluster, &format!("data cat {name}")), "a\t2\n");
+        overruling(&job).is_some()
+    });
+}
+
+#[test]
 fn worker_without_the_mount_of_the_output_writes_nothing_below_the_mount_point() {
     let Some(mut cluster) = start_with_own_mounts() else {
         return;

@@ -48,6 +48,8 @@ pub(crate) struct LeftOut {
     hidden: u64,
     /// The logs of Delta tables among the objects.
     pub(crate) logs: SeenLogs,
+    /// The local folders without files. A missing mount would look like that.
+    pub(crate) empty_folders: Vec<String>,
 }
 
 impl LeftOut {
@@ -58,6 +60,10 @@ impl LeftOut {
             machine_causes: all
                 .clone()
                 .flat_map(|left_out| left_out.machine_causes.clone())
+                .collect(),
+            empty_folders: all
+                .clone()
+                .flat_map(|left_out| left_out.empty_folders.clone())
                 .collect(),
             failed: all.flat_map(|left_out| left_out.failed.clone()).collect(),
             ..Self::default()
@@ -107,10 +113,13 @@ pub(crate) fn list_files(
     step: &StepSpec,
     datasets: &[DatasetId],
 ) -> Result<Vec<PlannedFile>, Fault> {
-    let inputs = list_inputs(attempt, step, datasets)?;
+    Ok(listed_files(attempt, list_inputs(attempt, step, datasets)?))
+}
+
+/// Returns the files of these inputs as one list, and tells what was left out.
+pub(crate) fn listed_files(attempt: &Attempt<'_>, inputs: Vec<Listed>) -> Vec<PlannedFile> {
     LeftOut::sum(&inputs).tell_hidden(attempt.grant);
-    let files = inputs.into_iter().flat_map(|input| input.files);
-    Ok(all_files(attempt, files))
+    all_files(attempt, inputs.into_iter().flat_map(|input| input.files))
 }
 
 /// Lists the files of each input.
@@ -240,7 +249,7 @@ fn list_local_files(
     let keeps_going = task_settings::has(step, KEEP_GOING);
     let stopped = || attempt.is_stopped();
     let inputs = std::slice::from_ref(input);
-    for_each_file(inputs, own_output, if_none, &stopped, |name, found| {
+    let empty_folders = for_each_file(inputs, own_output, if_none, &stopped, |name, found| {
         match found.and_then(&mut check) {
             Ok(file) => files.push(file),
             Err(cause) if keeps_going && is_input_fault(&cause) => {
@@ -250,6 +259,7 @@ fn list_local_files(
         }
         Ok(())
     })?;
+    left_out.empty_folders = empty_folders;
     Ok(files)
 }
 

@@ -1,14 +1,16 @@
 //! Lets another worker look where a plan finds nothing, although that is no error.
 //!
 //! A worker that lacks a mount sees an empty folder. A load would take that for a source without
-//! new files, and a job would create its output there. Only places that every worker should see
-//! count. A plan collects all of them before it changes anything, so one more plan is enough.
+//! new files, a query would miss a part of its input, and a job would create its output there. Only
+//! places that every worker should see count. A plan collects all of them before it changes
+//! anything, so one more plan is enough.
 
 use vivat_files::output::Directory;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::{Absence, Details, GrantTerms, UncheckedAbsence};
 use vivat_shared::job::{OutputLocation, Visibility, is_url};
 
+use super::empty_folders::EmptyFolders;
 use crate::attempt::{Attempt, Fault};
 use crate::inputs::listing::Listed;
 use crate::outputs::mount::plan_trace;
@@ -17,7 +19,10 @@ use crate::outputs::output_owner;
 /// The places where a plan has found nothing. They are bounded like those that masters keep, or a
 /// plan could be handed back for one that no grant can name.
 #[derive(Default)]
-pub(super) struct Absences(Details);
+pub(super) struct Absences {
+    places: Details,
+    empty_folders: Option<EmptyFolders>,
+}
 
 impl Absences {
     /// Looks at the job's output, and changes nothing.
@@ -51,8 +56,10 @@ impl Absences {
         absences
     }
 
-    /// Adds the local inputs without any file. Only those of `--only-new` are listed like that.
+    /// Adds the empty folders below local inputs, and the inputs without any file. Only those of
+    /// `--only-new` are listed like that.
     pub(super) fn add_inputs(&mut self, inputs: &[Listed]) {
+        self.empty_folders = EmptyFolders::from_inputs(inputs);
         for input in inputs {
             if input.files.is_empty()
                 && input.left_out.failed.is_empty()
@@ -67,30 +74,57 @@ impl Absences {
     }
 
     fn add(&mut self, place: String) {
-        self.0.add(&Absence { place });
+        self.places.add(&Absence { place });
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.places.is_empty()
+    }
+
+    /// Adds the place that stands for the empty folders, in view of what other workers have found.
+    /// Returns it if this worker has probably missed files there.
+    fn compare_folders(&mut self, terms: &GrantTerms) -> Option<String> {
+        let own = self.empty_folders.take()?;
+        let parse = |place: &String| EmptyFolders::parse(place);
+        let others: Vec<EmptyFolders> = terms.known_absent.iter().filter_map(parse).collect();
+        let agreeing = others.iter().find(|other| own.agrees_with(other));
+        let place = agreeing.unwrap_or(&own).to_string();
+
+        if let Some(better) = others.iter().find(|other| own.is_behind(other)) {
+            // Of two workers that have looked, masters prefer the one that has told fewer places.
+            self.add(better.to_string());
+            self.add(place.clone());
+            // A folder may have been emptied meanwhile. Then the first worker confirms that.
+            return (terms.asks_others || agreeing.is_none()).then_some(place);
+        }
+        if agreeing.is_none() && !others.is_empty() {
+            // This worker has found more, which overrules the others.
+            return None;
+        }
+        self.add(place.clone());
+        let mut refuted = terms.wrongly_absent.iter().filter_map(parse);
+        (agreeing.is_none() && refuted.any(|earlier| own.has_folders_of(&earlier))).then_some(place)
     }
 
     /// Tells the places. Hands the plan back if another worker can look at one that is new.
     /// If none can, and this worker has been wrong about such a place, the plan fails.
-    pub(super) fn report(self, attempt: &Attempt<'_>) -> Result<(), Fault> {
+    pub(super) fn report(mut self, attempt: &Attempt<'_>) -> Result<(), Fault> {
         // The listing of a stopped attempt ends early.
         if attempt.is_stopped() {
             return Err(Fault::Stopped);
         }
-        attempt.grant.tell_all(&self.0);
         let terms = attempt.grant.details.get().unwrap_or_default();
-        if self.need_second_look(&terms) {
+        let doubted = self.compare_folders(&terms);
+        attempt.grant.tell_all(&self.places);
+        if self.need_second_look(&terms) || terms.asks_others && doubted.is_some() {
             attempt.grant.give_way();
             return Err(Fault::Stopped);
         }
 
         // Nobody else will look.
         let mut unconfirmed = self.unconfirmed(&terms);
-        if let Some(place) = unconfirmed.find(|place| terms.wrongly_absent.contains(place)) {
+        let refuted = unconfirmed.find(|place| terms.wrongly_absent.contains(place));
+        if let Some(place) = refuted.or(doubted) {
             let detail = format!(
                 "it finds nothing at {place}, where another worker has lately found something, and \
                  no other one can look now; repair its mount, or restart it if nothing is there"
@@ -107,7 +141,7 @@ impl Absences {
 
     /// Returns the places that no other worker has found absent.
     fn unconfirmed(&self, terms: &GrantTerms) -> impl Iterator<Item = String> {
-        let places = self.0.all::<Absence>().map(|absence| absence.place);
+        let places = self.places.all::<Absence>().map(|absence| absence.place);
         places.filter(|place| !terms.known_absent.contains(place))
     }
 
@@ -128,9 +162,47 @@ mod tests {
         assert!(!absences.need_second_look(&terms));
 
         terms.asks_others = true;
-        terms.known_absent = absences.0.all().map(|told: Absence| told.place).collect();
+        terms.known_absent = absences
+            .places
+            .all()
+            .map(|told: Absence| told.place)
+            .collect();
         assert!(!absences.need_second_look(&terms));
         terms.known_absent.pop();
         assert!(absences.need_second_look(&terms));
+    }
+
+    /// Returns what a worker tells after others have told `known`, and whether it goes on.
+    fn look(folders: &[&str], files: usize, known: &[String]) -> (Vec<String>, bool) {
+        let mut absences = Absences {
+            empty_folders: EmptyFolders::new(folders.to_vec(), files),
+            ..Absences::default()
+        };
+        let terms = GrantTerms {
+            asks_others: true,
+            known_absent: known.to_vec(),
+            ..GrantTerms::default()
+        };
+        let is_doubted = absences.compare_folders(&terms).is_some();
+        let goes_on = !is_doubted && !absences.need_second_look(&terms);
+        let told = absences.places.all().map(|told: Absence| told.place);
+        (told.collect(), goes_on)
+    }
+
+    #[test]
+    fn worker_that_lacks_a_mount_never_goes_on_after_one_that_has_it() {
+        let mounted = ["in/nas/old", "in/nas/new", "in/spool"];
+        let bare = ["in/nas", "in/spool"];
+        let (good, goes_on) = look(&mounted, 9, &[]);
+        assert!(!goes_on);
+        assert_eq!(look(&mounted, 12, &good), (good.clone(), true));
+
+        let (bad, goes_on) = look(&bare, 4, &good);
+        assert!(!goes_on && bad.len() > good.len());
+        assert!(!look(&bare, 4, &bad).1);
+        assert_eq!(look(&mounted, 9, &bad), (good, true));
+
+        let (bad, _) = look(&bare, 4, &[]);
+        assert_eq!(look(&mounted, 9, &bad), (Vec::new(), true));
     }
 }

@@ -99,7 +99,7 @@ fn add_accepted(
         if journal.inputs.len() as u64 != part.output.records {
             return Err(output.cause(&io::Error::other(format!("{key} is missing or damaged"))));
         }
-        all.inputs.extend(journal.inputs);
+        all.append(journal);
     }
     Ok(())
 }

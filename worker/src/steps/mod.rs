@@ -7,6 +7,7 @@
 mod absences;
 pub(crate) mod commit;
 mod commit_table;
+mod empty_folders;
 pub(crate) mod notify;
 pub(crate) mod per_input;
 pub(crate) mod query;

@@ -4,6 +4,7 @@
 //! and is kept for that step's next task. The worker decides what becomes of the results.
 
 mod exchange;
+mod foreign;
 mod server;
 mod source;
 mod suffix;
@@ -35,9 +36,9 @@ use super::launcher::{Launch, OUT_FOLDER};
 use super::settings::{Role, Settings};
 use super::{CPU_TIME, FILE_SIZE, MEMORY, NETWORK, OPEN_FILES, SETUP, TIMEOUT, VARIABLES, frames};
 
+pub use self::foreign::foreign_placeholder;
 pub use self::source::{BatchReader, ReadBatches};
-pub use self::template::foreign_placeholders;
-pub use self::version::add_file_versions;
+pub use self::version::{add_file_versions, hash_programs};
 
 /// The parameter with the command.
 pub const COMMAND: &str = Role::Each.word();
@@ -45,6 +46,8 @@ pub const COMMAND: &str = Role::Each.word();
 pub const STDOUT: &str = "stdout";
 /// The parameter that stands for whatever else the results depend on.
 pub const VERSION: &str = "version";
+/// The parameter that allows what looks like a placeholder of GNU parallel.
+pub const LITERAL_BRACES: &str = "literal-braces";
 
 /// Where the copy of an input is if it cannot have the path that the user typed.
 const INPUT_FOLDER: &str = "vivat-in";
@@ -69,6 +72,10 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
         text(
             VERSION,
             "any text; when it changes, --reuse runs every input again",
+        ),
+        flag(
+            LITERAL_BRACES,
+            "{.}, {/} and the like are the command's own text",
         ),
         VARIABLES,
         ParameterSpec {
@@ -257,9 +264,8 @@ impl FileProgram for Each {
 
     fn depends_on_parameter(&self, name: &str) -> bool {
         // Whoever raises a limit for the inputs that failed wants to keep the others.
-        [TIMEOUT, MEMORY, CPU_TIME, OPEN_FILES, FILE_SIZE]
-            .iter()
-            .all(|limit| limit.name != name)
+        let limits = [TIMEOUT, MEMORY, CPU_TIME, OPEN_FILES, FILE_SIZE];
+        name != LITERAL_BRACES && limits.iter().all(|limit| limit.name != name)
     }
 
     fn depends_on_side_file(&self, name: &str) -> bool {

@@ -2,8 +2,6 @@
 
 use std::path::Path;
 
-use vivat_shared::details::ForeignPlaceholder;
-
 use crate::interpreters;
 use crate::shell_options::{Insertion, Word, is_plain, reaches_code};
 
@@ -13,30 +11,6 @@ const NAME: &str = "{name}";
 const STEM: &str = "{stem}";
 /// Stands for two braces.
 const BRACES: &str = "{{}}";
-
-/// The placeholders of GNU parallel, and what to do instead.
-const FOREIGN: [(&str, &str); 6] = [
-    ("{.}", "write {stem}, or {out}/{stem} for a result"),
-    ("{/}", "write {name}"),
-    ("{/.}", "write {stem}"),
-    ("{//}", "files in {out} get the subfolder of their input"),
-    ("{#}", "{name} tells inputs apart"),
-    ("{%}", "--needs gpu=1 gives each command its own GPU"),
-];
-
-/// Returns the placeholders of GNU parallel in a text. `${#}` belongs to a shell.
-pub fn foreign_placeholders(text: &str) -> impl Iterator<Item = ForeignPlaceholder> {
-    FOREIGN
-        .into_iter()
-        .filter(move |(typed, _)| {
-            text.match_indices(*typed)
-                .any(|(at, _)| !text[..at].ends_with('$'))
-        })
-        .map(|(typed, advice)| ForeignPlaceholder {
-            typed: typed.to_owned(),
-            advice: advice.to_owned(),
-        })
-}
 
 /// What the placeholders stand for.
 pub(super) struct Values<'t> {

@@ -1,7 +1,8 @@
 //! Lets `--reuse` notice changes of the files that a command reads in place.
 //!
 //! Workers hash the side files themselves. Absolute paths and the packages beside a script are not
-//! sent along, so the client describes them in the parameter `version`.
+//! sent along, so the client describes them in the parameter `version`. Programs in `PATH` are the
+//! workers' own, so the plan hashes them.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata};
@@ -13,11 +14,13 @@ use std::time::UNIX_EPOCH;
 use vivat_shared::commands::EACH_PROGRAM;
 use vivat_shared::job::StepSpec;
 use vivat_shared::task_settings::names_results;
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::{COMMAND, VERSION, is_served};
 use crate::attach::imports_of;
-use crate::settings::command;
+use crate::sandbox::find;
+use crate::settings::{PATH_DEFAULT, command};
+use crate::shell_options::script_position;
 
 /// What may stand before and after a path in an option or in a shell's script.
 const SEPARATORS: &str = " \t\n'\"`=:,;&|<>()[]@";
@@ -25,6 +28,8 @@ const SEPARATORS: &str = " \t\n'\"`=:,;&|<>()[]@";
 const VOLATILE: [&str; 3] = ["/dev", "/proc", "/sys"];
 /// How much of all files is read. One that exceeds its share counts by its size and times.
 const HASHED_BYTES_MAX: u64 = 16 << 20;
+/// A larger program counts by its size and time, because a job with nothing to do must stay quick.
+const PROGRAM_BYTES_MAX: u64 = 1 << 20;
 /// With more files, every input runs again.
 const FILES_MAX: usize = 100_000;
 
@@ -68,6 +73,62 @@ pub fn add_file_versions(step: &mut StepSpec, side_files: &[&Path], places: &[&P
     if !version.is_empty() {
         step.parameters.insert(VERSION.to_owned(), version);
     }
+}
+
+/// Returns the hash of the programs that a step of `each` finds in this process's `PATH`, with the
+/// Python modules beside them. Returns `None` if it finds none.
+///
+/// Any word may be such a program, as in `timeout 5 label` and `sh -c 'sort | label'`. Their paths
+/// and inodes do not count, so that machines with the same packages agree.
+#[must_use]
+pub fn hash_programs(step: &StepSpec) -> Option<String> {
+    // The folders of a job's own `PATH` are among the paths that its variables name.
+    if step.program != EACH_PROGRAM || is_served(step) || step.parameters.contains_key("env.PATH") {
+        return None;
+    }
+    let words = command(step.parameters.get(COMMAND)?, false).ok()?;
+    let script = script_position(&words).map_or("", |position| &words[position]);
+    let names: BTreeSet<&str> = words
+        .iter()
+        .map(String::as_str)
+        .chain(script.split(|letter| SEPARATORS.contains(letter)))
+        .filter(|name| !name.is_empty() && !name.contains('/'))
+        .collect();
+
+    let search_path = std::env::var("PATH").unwrap_or_else(|_| PATH_DEFAULT.to_owned());
+    let mut files = Files::default();
+    for name in names {
+        // Relative folders of `PATH` are in the command's directory, which has only side files.
+        if let Some(program) = find(name, &search_path, Path::new("/dev/null")) {
+            files.add(&program);
+        }
+    }
+
+    let mut states: Vec<Vec<u8>> = files
+        .0
+        .iter()
+        .filter_map(|path| program_state(path))
+        .collect();
+    states.sort();
+    let mut hash = Xxh3::new();
+    for state in &states {
+        hash.update(state);
+    }
+    (!states.is_empty()).then(|| format!("{:016x}", hash.digest()))
+}
+
+/// Returns the name of a regular file, and bytes that change with it.
+fn program_state(path: &Path) -> Option<Vec<u8>> {
+    let found = current_metadata(path).filter(Metadata::is_file)?;
+    let mut state = path.file_name()?.as_encoded_bytes().to_vec();
+    if found.len() <= PROGRAM_BYTES_MAX
+        && let Ok(bytes) = fs::read(path)
+    {
+        state.extend(xxh3_64(&bytes).to_le_bytes());
+    } else {
+        state.extend(size_and_time(&found).into_bytes());
+    }
+    Some(state)
 }
 
 /// Returns all that may be an absolute path in a word: `/a b`, `--file=/a`, `-f/a`, `sort </a;`.

@@ -278,6 +278,7 @@ impl Directory {
                 count: 0,
                 first,
                 reason,
+                are_visible: false,
             })
             .count += 1;
     }

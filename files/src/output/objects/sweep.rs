@@ -1,5 +1,5 @@
-//! Deletes objects that no result needs. What the store keeps fails no job: the manifest lists it,
-//! the job tells of it, and the next commit tries again.
+//! Deletes objects that no result needs. What the store keeps fails no commit: the manifest lists
+//! it, the command exits with 8, and the next commit tries again.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -84,7 +84,8 @@ impl Objects {
         *self.undeleted.lock() = kept.first_key_value().map(|(key, error)| UndeletedFiles {
             count: kept.len() as u64,
             first: key.clone(),
-            reason: format!("{error}; other tools may read such files with the result"),
+            reason: error.to_string(),
+            are_visible: true,
         });
         // The name of a part tells that it is a leftover.
         manifest.undeleted = kept

@@ -59,6 +59,10 @@ pub(super) fn assemble_dataset(
         let place = attempt.spec.output.display(attempt.id.job());
         return Err(FailureCause::all_inputs_failed(&place).into());
     }
+    // Only a job without results needs to ask the leader.
+    if journal.check_results(Some(attempt.spec), true).is_err() {
+        journal.check_results(Some(attempt.spec), replaces_dataset_files(attempt)?)?;
+    }
 
     let task = attempt.id.task.index;
     let copiers = tasks - 1;
@@ -117,7 +121,7 @@ fn read_journals(attempt: &Attempt<'_>, dataset: DatasetId) -> Result<Journal, F
                 file.at = Some(Source::Dataset(dataset, start + offset));
             }
         }
-        all.inputs.extend(journal.inputs);
+        all.append(journal);
         start = end;
     }
     all.settle()?;

@@ -46,7 +46,11 @@ const MAIN_STAGE: u32 = 0;
 /// own.
 #[derive(Serialize, Deserialize)]
 struct Plan<'t> {
-    recipe: Recipe,
+    /// The hashes of the [`Recipe`].
+    command: String,
+    side_files: String,
+    #[serde(skip)]
+    programs: Option<String>,
     /// What the program knows of the inputs as one table.
     table: &'t [u8],
     /// How many splits all items have.
@@ -56,6 +60,29 @@ struct Plan<'t> {
     /// The items of each task.
     #[serde(borrow)]
     tasks: Vec<&'t [u8]>,
+}
+
+impl<'t> Plan<'t> {
+    /// Encodes it. What it gained after release 0.7.0 follows it, where older workers ignore it.
+    fn encode(&self) -> Result<Vec<u8>, binary::EncodeError> {
+        postcard::to_vec(&(self, &self.programs))
+    }
+
+    fn decode(bytes: &'t [u8]) -> Result<Self, binary::DecodeError> {
+        let (mut plan, rest) = binary::decode_prefix::<Self>(bytes)?;
+        if !rest.is_empty() {
+            plan.programs = binary::decode(rest)?;
+        }
+        Ok(plan)
+    }
+
+    fn recipe(&self) -> Recipe {
+        Recipe {
+            command: self.command.clone(),
+            side_files: self.side_files.clone(),
+            programs: self.programs.clone(),
+        }
+    }
 }
 
 /// What succeeds or fails as one: a file, or a split of it.

@@ -12,12 +12,15 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::limits::{BROADCAST_BYTES_MAX, REDUCERS_MAX};
 use vivat_shared::stage::{PlanWork, StageSpec, StagedPlan};
-use vivat_shared::task_settings::{self, AMEND, KEEP_GOING, KEEP_OTHERS, names_results};
+use vivat_shared::task_settings::{self, AMEND, KEEP_GOING, names_results};
 
 use super::blame::check_listing;
 use super::dataset::copy_stage;
 use super::files::file_items;
-use super::reuse::{check_names, choose_inputs, earlier_results, list_beside_output, result_name};
+use super::reuse::{
+    Named, check_names, choose_inputs, earlier_results, keeps_others, list_beside_output,
+    result_name,
+};
 use super::{Item, Plan, invalid_item_list};
 use crate::attempt::programs::reading_of;
 use crate::attempt::side_files::fetch_side_files;
@@ -52,7 +55,7 @@ pub(crate) fn run(attempt: &Attempt<'_>, work: &PlanWork) -> Result<Outcome, Fau
     let program = attempt.program()?;
     let step = attempt.step;
     let per_file = program.executable.as_per_file();
-    let absences = Absences::from_output(attempt);
+    let mut absences = Absences::from_output(attempt);
     let (listed, prepared) = list_beside_output(attempt, &absences, || match work.previous {
         None => list_inputs(attempt, step, &work.datasets),
         Some(_) => Ok(Vec::new()),
@@ -61,7 +64,13 @@ pub(crate) fn run(attempt: &Attempt<'_>, work: &PlanWork) -> Result<Outcome, Fau
     let left_out = LeftOut::sum(&listed);
     left_out.tell_hidden(attempt.grant);
     check_listing(attempt, &left_out)?;
+    absences.add_inputs(&listed);
     absences.report(attempt)?;
+    let patterns = listed.iter().filter_map(|input| input.pattern.clone());
+    let named = Named {
+        patterns: patterns.collect(),
+        left_out,
+    };
     let (mut items, table) = match per_file {
         Some(_) => file_items(attempt, work, listed)?,
         None => (split_items(attempt, work, listed)?, TableFacts::default()),
@@ -76,24 +85,13 @@ pub(crate) fn run(attempt: &Attempt<'_>, work: &PlanWork) -> Result<Outcome, Fau
         })));
     }
 
-    let mut recipe = Recipe::default();
-    if let Some(program) = per_file
-        && names_results(step)
-        && !task_settings::has(step, AMEND)
-    {
-        // With --keep-others, the names depend on the earlier result.
-        if !task_settings::has(step, KEEP_OTHERS) {
-            check_names(program, &items, &[])?;
-        }
-        recipe = Recipe::new(step, program, &*fetch_side_files(attempt)?)?;
-        recipe.add_columns(&table.columns);
-    }
+    let recipe = make_recipe(attempt, per_file, &items, &table.columns)?;
     let input_bytes = items.iter().map(Item::bytes).sum();
     let last_split = items.iter().flat_map(|item| &item.splits).next_back();
     let splits = last_split.map_or(0, |(number, _)| number + 1);
     let mut prepared = prepared.unwrap_or_else(|| prepare_output(attempt))?;
     let earlier = earlier_results(attempt, work, std::mem::take(&mut prepared.contents))?;
-    let reused = choose_inputs(attempt, &mut items, left_out, earlier, &recipe, per_file)?;
+    let reused = choose_inputs(attempt, &mut items, named, earlier, &recipe, per_file)?;
     check_case(attempt, &prepared, per_file, &items)?;
     add_samples(attempt, &mut items, task_settings::has(step, KEEP_GOING))?;
     let wanted = per_file.map_or(REDUCERS_MAX, |program| {
@@ -102,7 +100,9 @@ pub(crate) fn run(attempt: &Attempt<'_>, work: &PlanWork) -> Result<Outcome, Fau
     let tasks = encode_tasks(&divide(&items, wanted as usize, attempt.spec.split_bytes))?;
     let plan = Plan {
         table: &table.plan,
-        recipe,
+        command: recipe.command,
+        side_files: recipe.side_files,
+        programs: recipe.programs,
         splits,
         reused: &compress_prepend_size(&reused.encode()),
         tasks: tasks.iter().map(Vec::as_slice).collect(),
@@ -112,6 +112,30 @@ pub(crate) fn run(attempt: &Attempt<'_>, work: &PlanWork) -> Result<Outcome, Fau
         input_bytes,
         ..staged_plan(attempt, work, encode_plan(&plan)?, &prepared)?
     })))
+}
+
+/// Returns what the results of the items will depend on. It is empty if they have no names.
+fn make_recipe(
+    attempt: &Attempt<'_>,
+    program: Option<&dyn FileProgram>,
+    items: &[Item],
+    columns: &str,
+) -> Result<Recipe, Fault> {
+    let step = attempt.step;
+    let Some(program) = program else {
+        return Ok(Recipe::default());
+    };
+    if !names_results(step) || task_settings::has(step, AMEND) {
+        return Ok(Recipe::default());
+    }
+    // Otherwise the names depend on the earlier result.
+    if !keeps_others(step) {
+        check_names(program, items, &[])?;
+    }
+    let mut recipe = Recipe::new(step, program, &*fetch_side_files(attempt)?)?;
+    recipe.add_columns(columns);
+    recipe.programs = vivat_exec::hash_programs(step);
+    Ok(recipe)
 }
 
 /// Stores a plan, and returns its report without the stages.
@@ -229,7 +253,7 @@ fn encode_tasks(tasks: &[&[Item]]) -> Result<Vec<Vec<u8>>, Fault> {
 }
 
 fn encode_plan(plan: &Plan<'_>) -> Result<Vec<u8>, Fault> {
-    let bytes = postcard::to_vec(plan).map_err(invalid_item_list)?;
+    let bytes = plan.encode().map_err(invalid_item_list)?;
     if bytes.len() as u64 > BROADCAST_BYTES_MAX {
         let detail = format!("the list of its inputs has more than {BROADCAST_BYTES_MAX} bytes");
         return Err(FailureCause::PlanTooLarge { detail }.into());

@@ -1,17 +1,20 @@
 //! Compares the inputs of a plan with what earlier runs have left.
 
+use std::path::Path;
 use std::thread;
 
 use vivat_engine::FileProgram;
 use vivat_engine::cpu;
 use vivat_files::output::{Contents, Prepared};
-use vivat_files::results::{Journal, Recipe, Record, check_distinct};
-use vivat_files::reuse::{Earlier, Input, Reason};
+use vivat_files::results::{Journal, Recipe, Record, check_beside};
+use vivat_files::reuse::{Earlier, Input, Listing, Others, Reason};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{Details, Inputs, OutdatedResults};
+use vivat_shared::commands::saves_records;
+use vivat_shared::details::{Details, Inputs, OtherResults, OutdatedResults, UploadedInputs};
 use vivat_shared::failed_inputs::FIRST_INPUTS;
+use vivat_shared::job::{InputPattern, StepSpec};
 use vivat_shared::stage::PlanWork;
-use vivat_shared::task_settings::{self, AMEND, EARLIER, KEEP_OTHERS, REUSE};
+use vivat_shared::task_settings::{self, AMEND, EARLIER, KEEP_OTHERS, KNOWN_BY, REUSE};
 use vivat_shared::threads;
 
 use super::amend::{check_converted, choose_amended};
@@ -22,6 +25,19 @@ use crate::outputs::dataset::replaces_dataset_files;
 use crate::outputs::output_owner;
 use crate::outputs::place::{open_output, prepare_output};
 use crate::steps::absences::Absences;
+
+/// What a job has named.
+pub(super) struct Named {
+    pub patterns: Vec<InputPattern>,
+    pub left_out: LeftOut,
+}
+
+/// Returns true if results may stay whose inputs a step does not have. Inputs that are known by
+/// their names, like Python's items, are all that there are.
+pub(super) fn keeps_others(step: &StepSpec) -> bool {
+    let has = |setting| task_settings::has(step, setting);
+    has(KEEP_OTHERS) || has(REUSE) && !has(AMEND) && !has(KNOWN_BY)
+}
 
 /// Lists the inputs. With `--reuse`, the output has as many files, so another thread prepares
 /// it meanwhile, unless it may be below an empty mount point.
@@ -89,30 +105,33 @@ pub(super) fn check_names(
         .iter()
         .filter_map(|Item { input, .. }| Some((result_name(program, input)?, &input.file.display)))
         .collect();
-    let kept = others
+    let named = named
         .iter()
-        .flat_map(|record| record.files.iter().map(|file| (&file.name, &record.input)));
-    let all = kept.chain(named.iter().map(|(name, input)| (name, *input)));
-    check_distinct(all.map(|(name, input)| (name.as_str(), input.as_str())))
+        .map(|(name, input)| (name.as_str(), input.as_str()));
+    check_beside(others, named)
 }
 
 /// Keeps the items that must run, and tells of the rest. Returns the records that no task makes.
 pub(super) fn choose_inputs(
     attempt: &Attempt<'_>,
     items: &mut Vec<Item>,
-    left_out: LeftOut,
+    named: Named,
     mut earlier: Earlier,
     recipe: &Recipe,
     program: Option<&dyn FileProgram>,
 ) -> Result<Journal, Fault> {
     let step = attempt.step;
-    let mut others = Vec::new();
+    let Named { patterns, left_out } = named;
+    let mut others = Others::default();
     if let Some(program) = program
-        && task_settings::has(step, KEEP_OTHERS)
+        && keeps_others(step)
     {
-        others = keep_others(attempt, items, &left_out, &mut earlier, recipe)?;
-        check_names(program, items, &others)?;
+        others = take_others(attempt, items, patterns, &left_out, &mut earlier)?;
+        check_names(program, items, &others.records)?;
+        tell_others(attempt, &others.records, recipe);
     }
+    let has_other_inputs = others.may_be_named || task_settings::has(step, KEEP_OTHERS);
+    let mut others = others.records;
 
     let (mut kept, mut details) = match step.parameters.get(AMEND) {
         Some(schema) => choose_amended(items, earlier, schema),
@@ -128,33 +147,54 @@ pub(super) fn choose_inputs(
     details.extend(others.iter().filter_map(Record::schemas));
     attempt.grant.tell_all(&details);
     kept.inputs.extend(others);
+    kept.has_other_inputs = has_other_inputs;
     Ok(kept)
 }
 
 /// Fits the items into the earlier result, and returns the records of its other inputs.
-fn keep_others(
+fn take_others(
     attempt: &Attempt<'_>,
     items: &mut [Item],
+    patterns: Vec<InputPattern>,
     left_out: &LeftOut,
     earlier: &mut Earlier,
-    recipe: &Recipe,
-) -> Result<Vec<Record>, FailureCause> {
-    let numbers = earlier.restore_names(items.iter_mut().map(|item| &mut item.input));
-    for (item, number) in items.iter_mut().zip(numbers) {
-        item.number = number;
+) -> Result<Others, FailureCause> {
+    let uploaded: UploadedInputs = attempt.grant.details.get().unwrap_or_default();
+    let failed = left_out.failed.iter().map(|failed| failed.input.clone());
+    let listing = Listing {
+        patterns,
+        uploaded: uploaded.patterns,
+        empty_folders: [uploaded.empty_folders, left_out.empty_folders.clone()].concat(),
+        failed: failed.collect(),
+        keeps_all: task_settings::has(attempt.step, KEEP_OTHERS),
+        output: attempt.spec.output.display(attempt.id.job()),
+        may_look: &|path: &Path| attempt.rules().file(path, "").is_ok(),
+    };
+    let mut inputs: Vec<&mut Input> = items.iter_mut().map(|item| &mut item.input).collect();
+    let others = earlier.take_others(&mut inputs, &listing)?;
+    if saves_records(attempt.step) {
+        inputs.into_iter().for_each(Input::unhide_name);
     }
-    let named = items
-        .iter()
-        .map(|item| item.input.file.display.as_str())
-        .chain(left_out.failed.iter().map(|failed| failed.input.as_str()));
-    let others = earlier.take_others(named, &attempt.spec.output.display(attempt.id.job()))?;
+    for (item, number) in items.iter_mut().zip(&others.numbers) {
+        item.number = *number;
+    }
+    Ok(others)
+}
 
-    let outdated = others.iter().filter(|record| record.made_with != *recipe);
-    let count = outdated.map(|record| record.files.len() as u64).sum();
+/// Tells how many results of other inputs stay, and how many of them another command has made.
+fn tell_others(attempt: &Attempt<'_>, others: &[Record], recipe: &Recipe) {
+    let files = |record: &Record| record.files.len() as u64;
+    let count = others.iter().map(files).sum();
+    if count > 0 {
+        attempt.grant.tell(&OtherResults { count });
+    }
+    let outdated = others
+        .iter()
+        .filter(|record| !record.made_with.is_like(recipe));
+    let count = outdated.map(files).sum();
     if count > 0 {
         attempt.grant.tell(&OutdatedResults { count });
     }
-    Ok(others)
 }
 
 /// Takes out the items that are up to date. Returns their records with those of the inputs that
@@ -197,6 +237,7 @@ fn keep_up_to_date(
         item.earlier_results = earlier.claim(&item.input, expected);
     }
 
+    reused.drops_results = earlier.dropped() > 0;
     let mut details: Details = reused.inputs.iter().filter_map(Record::schemas).collect();
     details.extend(unconfirmed);
     details.add(&Inputs {

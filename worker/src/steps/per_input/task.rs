@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use lz4_flex::block::decompress_size_prepended;
 use vivat_engine::{EngineError, FileTask, InputOpener, PartReport, StageSetting, WholeFile, disk};
+use vivat_exec::{STDOUT, is_served};
 use vivat_failpoint::point;
 use vivat_files::output::{PartWriter, PendingFiles};
-use vivat_files::results::Journal;
+use vivat_files::results::{Journal, Record};
 use vivat_mapreduce::{CounterSet, Host, SideFiles};
 use vivat_shared::attempt::counters::{MAP_INPUT_BYTES, REDUCE_OUTPUT_RECORDS};
-use vivat_shared::binary;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{Inputs, Observations};
+use vivat_shared::details::{Inputs, LeftFile, Observations, UnprintedWork};
 use vivat_shared::failed_inputs::{FailedInput, FailedInputs};
 use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
 use vivat_shared::task_settings::{self, KEEP_GOING, names_results};
@@ -63,7 +63,7 @@ pub(super) fn run_inputs(
     let task = Task {
         attempt,
         program,
-        plan: binary::decode(&given.broadcast).map_err(invalid_item_list)?,
+        plan: Plan::decode(&given.broadcast).map_err(invalid_item_list)?,
         setting: stage_setting(attempt, program, &scratch),
         side_files: &given.side_files,
         opener: Opener::new(attempt),
@@ -180,7 +180,7 @@ impl Task<'_> {
         sums: &mut Observations,
     ) -> Result<(), Stop> {
         let input = &item.input;
-        let new = || input.record(item.number, &self.plan.recipe);
+        let new = || input.record(item.number, &self.plan.recipe());
         let mut record = item.amended.clone().unwrap_or_else(new);
         let printed_before = writer.part.sums.bytes;
         self.attempt.log.status(&input.file.display);
@@ -198,6 +198,9 @@ impl Task<'_> {
                 } else {
                     item.splits.is_empty() && writer.part.sums.bytes == printed_before
                 };
+                if let Some(LeftFile { path, .. }) = observed.details.get() {
+                    self.note_left_file(path, has_none, &mut record, sums);
+                }
                 // The parts of an earlier step are not inputs to the user.
                 counts.succeeded = u64::from(self.attempt.id.task.round.step == 0);
                 counts.without_result = u64::from(has_none);
@@ -209,6 +212,7 @@ impl Task<'_> {
             }
         }
         counts.results_dropped = item.dropped(&record.files);
+        writer.journal.drops_results |= counts.results_dropped > 0;
         sums.details.add(&counts);
 
         self.attempt
@@ -219,6 +223,28 @@ impl Task<'_> {
             writer.journal.inputs.push(record);
         }
         Ok(())
+    }
+
+    /// Notes a file that an input's command has written, if it has given no result beside it. The
+    /// job fails if no other input gives one.
+    fn note_left_file(
+        &self,
+        path: String,
+        lacks_result: bool,
+        record: &mut Record,
+        sums: &mut Observations,
+    ) {
+        let step = self.attempt.step;
+        if names_results(step) {
+            // An empty file in `{out}` is a result, but an empty standard output is none.
+            let has_printed_nothing = step.parameters.contains_key(STDOUT)
+                && matches!(&record.files[..], [file] if file.bytes == 0);
+            if lacks_result || has_printed_nothing {
+                record.left_file = Some(path);
+            }
+        } else if lacks_result && self.attempt.spec.steps.len() == 1 && !is_served(step) {
+            sums.details.add(&UnprintedWork { path });
+        }
     }
 
     /// Returns the observations of the try that has succeeded, or the failure of the last one.

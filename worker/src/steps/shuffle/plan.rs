@@ -9,7 +9,7 @@ use vivat_shared::ids::DatasetId;
 use crate::attempt::programs::reading_of;
 use crate::attempt::{Attempt, Fault};
 use crate::inputs::fingerprint::input_fingerprint;
-use crate::inputs::listing::{list_earlier_output, list_files};
+use crate::inputs::listing::{list_earlier_output, list_inputs, listed_files};
 use crate::inputs::splits::{SendChunk, write_splits};
 use crate::outputs::place::prepare_output;
 use crate::steps::absences::Absences;
@@ -34,12 +34,16 @@ pub(crate) fn run(
         }
         Some(_) | None => Sharing::Nothing,
     };
+    let mut absences = Absences::from_output(attempt);
     let files = match previous {
-        None => list_files(attempt, attempt.step, datasets)?,
+        None => {
+            let inputs = list_inputs(attempt, attempt.step, datasets)?;
+            absences.add_inputs(&inputs);
+            listed_files(attempt, inputs)
+        }
         Some(written) => list_earlier_output(attempt, written)?.files,
     };
-    // An input without files has failed the listing.
-    Absences::from_output(attempt).report(attempt)?;
+    absences.report(attempt)?;
     let listed = previous.is_none().then_some(files.as_slice());
     let fingerprint = input_fingerprint(attempt, datasets, listed);
     let Prepared {
