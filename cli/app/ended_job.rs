@@ -1,7 +1,9 @@
 //! What commands print of a job that has succeeded: its summary, and the metrics of its rounds.
 
 use vivat_shared::attempt::counters;
-use vivat_shared::details::{Inputs, LoadFiles, OtherResults, TableCommit, WrittenFiles};
+use vivat_shared::details::{
+    Inputs, LoadFiles, OtherResults, RepeatedKey, TableCommit, WrittenFiles,
+};
 use vivat_shared::shown::shown;
 use vivat_shared::view::JobView;
 use vivat_view::curve::{names, readable};
@@ -20,34 +22,10 @@ pub fn summary(job: &JobView) -> String {
     // The counts of tasks are those of the last step, which may not have read the input.
     let sum = |name| job.counters.get(name).copied().unwrap_or_default();
     let work = match job.step {
-        0 if let Some(inputs) = job.details.get::<Inputs>() => {
-            let InputCounts {
-                succeeded,
-                reused,
-                failed,
-                ..
-            } = InputCounts::new(job);
-            let without = inputs.without_result;
-            let more = [
-                (reused, "reused"),
-                (failed, "failed"),
-                (without, "left no result"),
-                (
-                    job.details.sums::<OtherResults>().count,
-                    "kept of other inputs",
-                ),
-                (inputs.results_dropped, "dropped"),
-            ];
-            let more = more
-                .iter()
-                .filter(|(count, _)| *count > 0)
-                .map(|(count, what)| format!(", {count} {what}"));
-            format!(
-                "{} done{}",
-                counted(succeeded, "input"),
-                more.collect::<String>()
-            )
+        _ if job.details.get::<RepeatedKey>().is_some() => {
+            "wrote nothing, because the table has this key already".to_owned()
         }
+        0 if let Some(inputs) = job.details.get::<Inputs>() => inputs_done(job, &inputs),
         0 if matches!(job.details.get(), Some(LoadFiles { new: 0, .. })) => {
             "nothing to load".to_owned()
         }
@@ -86,6 +64,36 @@ pub fn summary(job: &JobView) -> String {
     lines.extend(receipts::all(job).into_iter().map(|receipt| receipt.text));
     lines.extend(vivat_view::models::summary(job));
     lines.join("\n")
+}
+
+/// Says what has become of the inputs of a step per input.
+fn inputs_done(job: &JobView, inputs: &Inputs) -> String {
+    let InputCounts {
+        succeeded,
+        reused,
+        failed,
+        ..
+    } = InputCounts::new(job);
+    let without = inputs.without_result;
+    let more = [
+        (reused, "reused"),
+        (failed, "failed"),
+        (without, "left no result"),
+        (
+            job.details.sums::<OtherResults>().count,
+            "kept of other inputs",
+        ),
+        (inputs.results_dropped, "dropped"),
+    ];
+    let more = more
+        .iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, what)| format!(", {count} {what}"));
+    format!(
+        "{} done{}",
+        counted(succeeded, "input"),
+        more.collect::<String>()
+    )
 }
 
 /// Prints the rounds with their metrics.

@@ -168,9 +168,8 @@ impl App {
         // Remarks take time, because they count the lines of inputs.
         if self.quiet || self.print.is_json() {
             if !self.print.is_json() {
-                let stale = vivat_view::commits::stale_ledger(job);
                 let of_source = vivat_view::details::source_warnings(job);
-                for warning in stale.into_iter().chain(of_source) {
+                for warning in of_source {
                     note(&warning.text);
                 }
                 if let Some(receipt) = vivat_view::receipts::removal(job) {

@@ -10,7 +10,7 @@ use crate::draft::{Draft, paths};
 use crate::submission::fit::fit_to_cluster;
 use crate::submission::result_file::ResultFile;
 use crate::submission::run::run_watched;
-use crate::submission::{remarks, sequential};
+use crate::submission::{remarks, repeat, sequential};
 
 /// Runs the command.
 pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<(), Failure> {
@@ -26,6 +26,7 @@ pub async fn run(app: &App, args: RunArgs, given: &FlagSources<'_>) -> Result<()
     let mut draft = Draft::sized(app, args.what, &args.job, given, &paths::current_dir()?).await?;
     if args.sequential {
         draft.use_text_programs();
+        repeat::without_cluster(&mut draft)?;
         remarks::note_early(app, &mut draft);
         logs::start_echo(app);
         let ran = sequential::run(app, &draft);

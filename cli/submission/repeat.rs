@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 use vivat_client::json::timestamp;
 use vivat_client::{LeaderClient, Submitted};
 use vivat_files::output::Manifest;
+use vivat_shared::commands::runs_commands;
+use vivat_shared::details::TableKey;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::OutputLocation;
 use vivat_shared::keys::KeyRecord;
@@ -45,6 +47,31 @@ pub fn lasting_key(draft: &Draft) -> Option<&str> {
         return None;
     }
     draft.key.as_deref()
+}
+
+/// Leaves the key to the job's Delta table, because no master will remember it. A job that only
+/// prints or replaces its result needs no key.
+///
+/// # Errors
+///
+/// Exit 2 if the job runs commands, which may do anything a second time.
+pub fn without_cluster(draft: &mut Draft) -> Result<(), Failure> {
+    let Some(key) = lasting_key(draft).map(str::to_owned) else {
+        return Ok(());
+    };
+    if draft.steps.iter().any(runs_commands) {
+        return Err(Failure::usage(
+            "--key needs a cluster to remember that the job's commands have run",
+        )
+        .hint("name one with --cluster HOST:PORT, or leave --key out to run them each time"));
+    }
+    if draft.table_output().is_some_and(|table| table.is_delta) {
+        let hash = draft.request.hash();
+        let first_bytes = hash.iter().take(7);
+        let request = first_bytes.fold(1, |sum, byte| (sum << 8) | i64::from(*byte));
+        draft.details.add(&TableKey { key, request });
+    }
+    Ok(())
 }
 
 /// Sets [`Draft::earlier`] if the same line has submitted a job before. A command calls this once,

@@ -8,7 +8,6 @@ use vivat_shared::dataset::SCHEME;
 use vivat_shared::ids::JobId;
 use vivat_shared::job::JobSpec;
 use vivat_shared::view::JobView;
-use vivat_view::details::Remark;
 use vivat_view::failed_inputs::{self, InputCounts};
 use vivat_view::failure::{Failure, exit};
 use vivat_view::hints::check_success;
@@ -148,15 +147,10 @@ async fn keep(app: &App, page: Option<PageServer>, interrupt: &mut Interrupt) {
 fn prepare_embedded(app: &App, draft: &mut Draft) -> Result<(), Failure> {
     const REASON: &str = "the cluster inside this process ends with the command";
     check_embedded(draft)?;
+    repeat::without_cluster(draft)?;
     draft.details.add(&logs::start_echo(app));
     if draft.notifies() {
         app.note(&format!("no notification is sent: {REASON}"));
-    }
-    if repeat::lasting_key(draft).is_some() {
-        app.note_own(Remark {
-            kind: "key-not-kept",
-            text: format!("--key prevents no second run: {REASON}"),
-        });
     }
     Ok(())
 }

@@ -41,7 +41,8 @@ impl Compression {
     }
 
     /// Returns a name without a suffix like `.gz`.
-    pub(crate) fn strip_suffix(name: &str) -> &str {
+    #[must_use]
+    pub fn strip_suffix(name: &str) -> &str {
         let stripped = ALL
             .iter()
             .find_map(|(_, suffix, _)| name.strip_suffix(suffix));

@@ -7,7 +7,7 @@ use std::fmt::Debug;
 use std::io;
 use std::sync::{Arc, OnceLock};
 
-use vivat_shared::details::{ColumnSpelling, StaleLedger};
+use vivat_shared::details::ColumnSpelling;
 
 use crate::delta_restore::LogRestore;
 use crate::delta_upkeep::LogUpkeep;
@@ -109,6 +109,26 @@ pub enum RivalChange {
     MatchingRows,
 }
 
+/// A version after which the table's last ledger may not fit its rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LedgerBreak {
+    /// Its number.
+    pub version: u64,
+    /// What it has done.
+    pub kind: BreakKind,
+}
+
+/// How a version has replaced the rows of a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BreakKind {
+    /// Another tool has restored this earlier version. `None` if it does not say which.
+    Restore(Option<u64>),
+    /// Another tool has overwritten the table.
+    Overwrite,
+    /// Vivat has overwritten the table from its own rows, and has written a ledger.
+    Rewrite,
+}
+
 /// What a job needs of a table.
 #[derive(Debug, Clone, Copy)]
 pub struct Needs {
@@ -136,8 +156,9 @@ pub trait DeltaLog: LogUpkeep + LogRestore {
     fn transaction(&self, application: &str) -> io::Result<Option<i64>>;
     /// Returns what has happened after a version.
     fn changes(&self, version: u64, rewrite: Option<&Rewrite>) -> io::Result<Vec<RivalChange>>;
-    /// Looks for a recent version that makes the last ledger of this application misleading.
-    fn stale_ledger(&self, application: &str) -> io::Result<Option<StaleLedger>>;
+    /// Goes back from `version` to the last ledger of this application, and returns the first break
+    /// that it meets.
+    fn ledger_break(&self, application: &str, version: u64) -> io::Result<Option<LedgerBreak>>;
     /// Writes the next version, with transaction ids by their applications. Returns false if
     /// another writer has taken its number.
     fn commit(&mut self, commit: &Commit, transactions: &[(String, i64)]) -> io::Result<bool>;

@@ -14,6 +14,8 @@ from deltalake import DeltaTable, write_deltalake
 from distant_store import Answer, DistantStore
 from sql_command import sql_line
 
+import vivat
+
 URL = "s3://b/t"
 INTO = "--parts-format=delta --output=t"
 INTO_STORE = f"--parts-format=delta --output={URL}"
@@ -133,12 +135,13 @@ def test_advised_change_of_a_type_keeps_rows_and_loaded_files() -> None:
     assert column("price") == [9.5, 9.99]
 
 
-def test_ledger_that_may_not_fit_is_named_even_by_a_quiet_job() -> None:
+def test_ledger_follows_the_restore_of_another_tool_and_outlasts_a_rewrite() -> None:
     for number in (1, 2):
         Path(f"raw/{number}.csv").write_text(f"n\n{number}\n")
         assert sql_line(f"{LOAD} --append -q") == ""
     DeltaTable("t").restore(0)
-    assert "--reload FILE --replace-where CONDITION" in sql_line(f"{LOAD} --append -q")
+    assert "1 new file, 1 loaded before" in sql_line(f"{LOAD} --append")
+    sql_line("\"delete from 't' where n = 2\"")
     assert "remove no row" in sql_line(f"{LOAD} --reload raw/2.csv --replace-where n=2", 2)
     sql_line(f"{LOAD} --reload raw/2.csv --replace-where n=2 --yes")
     assert "rows (2) than it adds (1)" in sql_line(
@@ -146,10 +149,60 @@ def test_ledger_that_may_not_fit_is_named_even_by_a_quiet_job() -> None:
     )
     assert column("n") == [1, 2]
 
-    assert "delete from" in sql_line(f"\"from 't'\" {INTO} --overwrite -q")
-    assert "load once with --overwrite" in sql_line(f"{LOAD} --append -q")
-    sql_line(f"{LOAD} --overwrite")
+    sql_line(f"\"from 't'\" {INTO} --overwrite")
+    assert "no new files, 2 loaded before" in sql_line(f"{LOAD} --append")
+
+    write_deltalake("t", pyarrow.table({"n": [2, 1]}), mode="overwrite")
+    assert "another tool has overwritten it" in sql_line(f"{LOAD} --append", 4)
+    sql_line(f"{LOAD} --append --yes")
+    sql_line(f"{LOAD} --append")
     assert column("n") == [1, 2]
+
+
+def test_load_is_planned_again_if_another_tool_restores_meanwhile(store: DistantStore) -> None:
+    line = f"'from raw' --table=raw=s3://b/raw/ --only-new=raw {INTO_STORE} --append"
+    for number in (1, 2):
+        store.put(f"raw/{number}.csv", f"n\n{number}\n".encode())
+        sql_line(line)
+    assert column("n", store) == [1, 2]
+    DeltaTable("t").restore(0)
+    restore = f"t/_delta_log/{2:020}.json"
+
+    def let_in(kind: str, key: str, answer: Answer) -> Answer:
+        if kind == "PUT" and key.endswith(".plan") and restore not in store.objects:
+            store.put(restore, Path(restore).read_bytes())
+        return answer
+
+    store.tamper = let_in
+    store.put("raw/3.csv", b"n\n3\n")
+    sql_line(line)
+    assert column("n", store) == [1, 2, 3]
+
+
+def test_appends_of_files_at_once_both_commit_and_both_count_as_loaded(store: DistantStore) -> None:
+    def append(number: int) -> str:
+        store.put(f"raw/{number}.csv", f"n\n{number}\n".encode())
+        return f"\"from 's3://b/raw/{number}.csv'\" {INTO_STORE} --append"
+
+    race(store, append(1), append(2))
+    race(store, append(3), append(4))
+    load = f"'from raw' --table=raw=s3://b/raw/ --only-new=raw {INTO_STORE} --append"
+    assert "no new files, 4 loaded before" in sql_line(load)
+
+
+def test_table_remembers_a_key_without_a_cluster(store: DistantStore) -> None:
+    def append(number: int, key: str) -> str:
+        return f"'select {number} n' {INTO_STORE} --append --key={key}"
+
+    sql_line(append(1, "monday"))
+    assert "the table has this key already" in sql_line(append(1, "monday"))
+    assert "choose another --key" in sql_line(append(2, "monday"), 4)
+    assert "the table has this key already" in race(store, append(2, "twin"), append(2, "twin"))
+    assert column("n", store) == [1, 2]
+
+    assert "key" not in sql_line("'select 1 n' --output=plain --key=monday")
+    with pytest.raises(vivat.UsageError, match="needs a cluster"):
+        vivat.items([1]).map(str).count(key="monday")
 
 
 @pytest.mark.parametrize(

@@ -29,7 +29,7 @@ def test_files_that_were_loaded_since_count_as_new_again() -> None:
     # The fourth load absorbs the ledger of the first, and the fifth no longer needs it.
     for number in range(2, 7):
         Path(f"{number}.csv").write_text(f"n,c,more\n{number},,{'x' * (number - 2)}\n")
-        sql(*LOAD, "--add-columns")
+        sql(*LOAD, "--add-columns", "--yes")
     before = files()
     assert "4 loaded files count as new" in sql("explain restore 'lake' to version 2").stdout
     assert files() == before

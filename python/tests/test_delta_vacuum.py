@@ -142,7 +142,7 @@ def test_log_and_checkpoints_stay_small_and_loads_go_on() -> None:
     write(0, configuration={"delta.checkpointInterval": "6"}, commit_properties=theirs)
     for number in range(1, 13):
         Path(f"{number}.csv").write_text(f"n,c\n{number},a\n")
-        sql(*LOAD)
+        sql(*LOAD, "--yes")
         if number == 8:
             let_days_pass(31)
     checkpoint = parquet.read_table(LOG / f"{12:020}.checkpoint.parquet")

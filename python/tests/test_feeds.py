@@ -115,11 +115,12 @@ def test_code_becomes_a_number_only_if_the_query_says_so(name: str, text: str) -
     Path("feed", name).parent.mkdir(exist_ok=True)
     Path("feed", name).write_text(text)
     code = 1 if name == "1.csv" else 2
-    assert "column `zip` has the value" in write("from feed", *LOAD, "--append", code=code)
+    assert "column `zip` has the value" in write("from feed", *LOAD, "--append", "--yes", code=code)
     write(
         "select distinct id, cast(cast(zip as double) as bigint) as zip from feed",
         *LOAD,
         "--append",
+        "--yes",
     )
     assert column("zip") == [1067, 80331]
 

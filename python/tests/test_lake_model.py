@@ -1,8 +1,17 @@
-"""A seeded life of one Delta table: all operations, with kills, rivals and deltalake's own."""
+"""Seeded lives of one Delta table.
+
+One has all operations, with kills, rivals and deltalake's own. The other has only loads, and what
+people do between them.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import shutil
+import traceback
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import redirect_stdout
+from io import StringIO
 from itertools import count
 from pathlib import Path
 from random import Random
@@ -21,6 +30,8 @@ from lake_model import (
     in_order,
     let_weeks_pass,
 )
+from load_habits import INGREDIENTS, live_through
+from seeds import CHOSEN_SEEDS, search_runs
 
 import vivat
 
@@ -185,3 +196,32 @@ def test_table_has_the_rows_of_its_model_after_each_step(
     assert vivat.sql("select count(*) n from 'lake'").records() == [{"n": len(lake.state.rows)}]
     if not lake.faults:
         pytest.skip("kills and rivals, because the binary has no failpoints")
+
+
+@pytest.mark.parametrize("seeds", search_runs(range(40), range(40, 200)))
+def test_loads_give_the_right_rows_whatever_people_do_between_them(
+    seeds: Sequence[int], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    reached: Counter[str] = Counter()
+    failures = []
+    for seed in seeds:
+        folder = tmp_path / str(seed)
+        (folder / "project-0").mkdir(parents=True)
+        monkeypatch.chdir(folder / "project-0")
+        with redirect_stdout(StringIO()) as steps:
+            try:
+                live_through(seed, reached)
+            except AssertionError as error:
+                traceback.print_exc(limit=-1, file=steps)
+                problem = str(error).partition("\n")[0]
+                failures.append((f"VIVAT_FIRST_SEED={seed} VIVAT_SEEDS=1: {problem}", steps))
+        monkeypatch.chdir(tmp_path)
+        shutil.rmtree(folder)
+
+    print(*(f"{times:6} {name}" for name, times in sorted(reached.items())), sep="\n")
+    # The shortest stories come last, where they are seen first.
+    for line, steps in sorted(failures, key=lambda failure: -failure[1].tell()):
+        print(f"\n{line}\n{steps.getvalue()}")
+    assert not [line for line, _ in failures]
+    assert 10 * reached["(of those, loads that ask)"] <= reached["(loads without a reason to ask)"]
+    assert CHOSEN_SEEDS or not [name for name in INGREDIENTS if not reached[name]]

@@ -7,6 +7,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -119,23 +120,27 @@ def test_file_that_has_moved_is_not_loaded_again() -> None:
     arrive(1)
     load()
     Path("raw").rename("moved")
-    says(load("moved"), 1, "it has the time and the checksum of")
-    assert loaded() == [1]
-    overwrite = load("moved", how="--overwrite")
-    assert overwrite.returncode == 0 and "gone" not in overwrite.stderr
+    for _ in range(2):
+        says(load("moved"), 0, "no new files, 1 loaded before")
+    assert loaded() == [1] and DeltaTable("lake").version() == 1
+    Path("moved/1.csv").write_text("n\n10\n")
+    says(load("moved"), 1, "it has changed")
+    Path("moved/1.csv").write_text("n\n1\n")
+    says(load("moved", how="--overwrite"), 0, "1 new file")
     assert loaded() == [1]
 
 
-def test_load_refuses_a_limit_or_a_place_in_a_table_and_warns_of_earlier_rows() -> None:
+@pytest.mark.filterwarnings("ignore::vivat.Remark")
+def test_load_refuses_a_limit_or_a_place_in_a_table_and_asks_about_earlier_rows() -> None:
     arrive(1, 2)
     says(load(query="from raw order by n limit 1"), 2, "with a limit")
     write_deltalake("lake", pyarrow.table({"n": ["0"]}))
     says(load(lake="lake/n=1"), 2, "inside the Delta table")
-    first = load()
-    says(first, 0, "no earlier load has written this table")
-    says(first, 0, "`n` is text, as in the table")
+    vivat.write_sql("from 'raw/1.csv'", "lake", "delta", append=True)
+    says(load(), 4, "no list of the files that they came from")
+    says(load(how="--append --yes"), 0, "`n` is text, as in the table")
     arrive(3)
-    assert "no earlier load" not in load().stderr
+    says(load(), 0, "1 new file, 2 loaded before")
 
 
 def test_spellings_of_one_path_are_one_file() -> None:
@@ -188,7 +193,8 @@ def test_advised_reload_replaces_only_the_rows_of_the_corrected_file() -> None:
     says(load(query=query), 0, "1 new file, 1 loaded before")
     assert loaded() == [1, 3, 7, 8]
 
-    says(load(how="--overwrite -q", query=query), 0, "rows of 1 loaded file gone")
+    says(load(how="--overwrite", query=query), 4, "gone from the input (1, like")
+    says(load(how="--overwrite --yes", query=query), 0, "2 new files")
     assert loaded() == [3, 7, 8]
 
 
@@ -235,7 +241,7 @@ def test_json_lines_that_are_copied_bit_by_bit_are_loaded_once(store: DistantSto
         assert loaded() == list(range(text[:end].count(b"}")))
 
     store.put("raw/a.jsonl", text[:-5])
-    says(load("s3://b/raw/", how="--overwrite --split-size=64KiB"), 0, "1 new file")
+    says(load("s3://b/raw/", how="--overwrite --yes --split-size=64KiB"), 0, "1 new file")
     store.put("raw/a.jsonl", text.replace(b":0,", b":9,"))
     says(load("s3://b/raw/"), 1, "it has changed")
     store.put("raw/a.jsonl", text)
@@ -366,6 +372,74 @@ def test_store_may_lose_the_answer_to_a_commit_or_let_another_writer_in_first(
     says(load(*places, how="--overwrite"), 4, "another writer has changed its rows")
     store.put("raw/2.csv", b"n\n3\n")
     says(load(*places), 1, "it has changed")
+
+
+def test_objects_that_are_compressed_or_renamed_are_not_loaded_again(store: DistantStore) -> None:
+    store.put("raw/1.csv", b"n\n1\n")
+    store.put("raw/2.csv", b"n\n2\n")
+    load("s3://b/raw/")
+    store.put("raw/1.csv.gz", gzip.compress(store.objects.pop("raw/1.csv")[0]))
+    says(load("s3://b/raw/"), 0, "no new files, 2 loaded before")
+    store.objects["raw/done/2.csv"] = store.objects.pop("raw/2.csv")
+    says(load("s3://b/raw/"), 1, "it has the same content as s3://b/raw/2.csv")
+    assert loaded() == [1, 2]
+
+
+def test_equal_files_load_in_a_series_or_with_yes_and_headers_always() -> None:
+    for name, text, how, code in [
+        ("01-30", "n\n1\n", "", 0),
+        ("01-31", "n\n1\n", "", 0),
+        ("monday", "n\n1\n", "", 1),
+        ("monday", "n\n1\n", "--yes", 0),
+        ("saturday", "n\n", "", 0),
+        ("sunday", "n\n", "", 0),
+    ]:
+        Path(f"raw/{name}.csv").write_text(text)
+        says(load(how=f"--append {how}"), code, "add --yes" if code else "1 new file")
+    assert loaded() == [1, 1, 1]
+
+
+def test_large_file_is_known_in_another_compression_and_after_a_rotation() -> None:
+    text = b"n,more\n" + (b"1," + b"x" * 9_000 + b"\n") * 1_000
+    Path("raw/a.csv").write_bytes(text)
+    load("raw", query="select n from raw")
+    for old, new, data in [
+        ("a.csv", "a.csv.gz", gzip.compress(text, 1)),
+        ("a.csv.gz", "a.csv.1", text),
+    ]:
+        Path("raw", old).unlink()
+        Path("raw", new).write_bytes(data)
+        says(load("raw", query="select n from raw"), 0, "no new files")
+
+
+def test_copied_project_keeps_the_types_of_its_source(monkeypatch: pytest.MonkeyPatch) -> None:
+    query = "select cast(p * 10 as bigint) as n from raw"
+    Path("raw/1.csv").write_text("k;p\na;1.234,50\n")
+    load(query=query)
+    Path("raw/1.csv").unlink()
+    monkeypatch.chdir(shutil.copytree(".", "../copy"))
+    says(load(query=query), 0, "no new files")
+    Path("raw/2.csv").write_text("k;p\nb;1.200\n")
+    says(load(query=query), 0, "1 new file")
+    assert loaded() == [12_000, 12_345]
+
+
+@pytest.mark.filterwarnings("ignore::vivat.Remark")
+def test_file_of_a_write_is_new_if_that_had_no_rows_and_in_doubt_if_it_had_a_filter() -> None:
+    arrive(1, 2)
+    vivat.write_sql("from 'raw/*.csv' limit 0", "empty", "delta")
+    says(load(lake="empty"), 0, "2 new files")
+
+    query = "from raw where n > 1"
+    vivat.write_sql(query, "lake", "delta", tables={"raw": "raw/*.csv"})
+    says(load(), 1, "its query may have left rows out")
+    says(load(query=query), 0, "no new files, 2 loaded before")
+    says(load(), 0, "no new files, 2 loaded before")
+
+    vivat.write_sql("from 'lake'", "copy", "delta")
+    says(load(lake="copy"), 4, "no list of the files")
+    vivat.write_sql("from 'lake' limit 0", "lake", "delta", overwrite=True)
+    says(load(), 0, "2 new files")
 
 
 def test_store_that_ignores_conditions_is_refused(store: DistantStore) -> None:

@@ -41,7 +41,7 @@ def test_delta_table_needs_a_single_writer_only_without_if_none_match(store: Dis
     store.refuse = lambda _, headers: (
         error(501, "NotImplemented") if "If-Match" in headers else None
     )
-    assert "lose rows" not in run(*APPEND)
+    run(*APPEND)
 
     store.refuse = lambda _, headers: (
         error(501, "NotImplemented") if "If-None-Match" in headers else None
@@ -50,9 +50,8 @@ def test_delta_table_needs_a_single_writer_only_without_if_none_match(store: Dis
     assert "--single-writer" in run(*APPEND, code=4)
     assert set(store.objects) == before
 
-    assert "lose rows" in run(*APPEND, "--single-writer")
-    with pytest.warns(match="lose rows"):
-        vivat.write_sql("select 1 n", "s3://b/lake", "delta", append=True, single_writer=True)
+    run(*APPEND, "--single-writer")
+    vivat.write_sql("select 1 n", "s3://b/lake", "delta", append=True, single_writer=True)
     assert versions(store) == 3
 
 

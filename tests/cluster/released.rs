@@ -211,6 +211,22 @@ fn load_goes_on_from_the_ledgers_of_an_older_release() {
     }
 }
 
+/// Their ledgers have the paths of the recording, and do not say where the table was.
+#[test]
+fn copied_project_of_an_older_release_loads_only_its_new_files() {
+    for name in ["delta-0.4.0", "delta-0.5.0", "delta-0.6.0", "delta-0.7.0"] {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        files::copy(&fixture(name), dir.path());
+        each::write(dir.path(), "raw/3.csv", "id,shop\n3,south\n");
+        let flags = "--table raw=raw --only-new raw --output table --parts-format delta --append";
+        let line = Vec::from_iter(["sql", "from raw"].into_iter().chain(flags.split(' ')));
+        for told in ["1 new file, 2 loaded", "no new files, 3 loaded"] {
+            let said = describe(&crate::harness::vivat(dir.path(), None, &line));
+            assert!(said.contains(told), "{name}: {said}");
+        }
+    }
+}
+
 /// Without the remembered types, the new row would be 0 and 1.2.
 #[test]
 fn load_uses_the_types_that_an_older_release_has_remembered() {

@@ -13,6 +13,9 @@ from places import Folder, Place
 
 def append(place: Place, number: int, *flags: str) -> list[str]:
     output = ["--output", place.url("table"), "--parts-format=delta", "--append"]
+    # The first write through a mounted bucket needs this promise, and later ones do not.
+    if number == 1 and isinstance(place, Folder) and not place.has_links():
+        output.append("--single-writer")
     return ["sql", f"select {number} as n", *output, *flags]
 
 
@@ -41,6 +44,9 @@ def test_append_from_a_second_mount_counts_or_is_refused(
     twice_mounted: tuple[Folder, Folder], vivat: Vivat
 ) -> None:
     here, there = twice_mounted
+    if not here.has_links():
+        code, said = finish(vivat.start(append(here, 0)))
+        assert code == 4 and "--single-writer" in said
     vivat.run(append(here, 1))
     if here.has_links():
         vivat.run(append(there, 2))

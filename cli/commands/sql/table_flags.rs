@@ -34,7 +34,7 @@ pub(super) fn parameters(args: &SqlArgs) -> Vec<(&'static str, String)> {
         (OVERWRITE_SCHEMA, args.overwrite_schema),
         (SINGLE_WRITER, args.single_writer),
         // It may be meant for another statement of the same command.
-        (YES, args.yes && !args.reload.is_empty()),
+        (YES, args.yes && args.only_new.is_some()),
     ];
     switches
         .into_iter()

@@ -1,6 +1,6 @@
 //! Makes sentences of what a job has done to its Delta table.
 
-use vivat_shared::details::{AddedColumn, Details, StaleLedger, StaleReason, TableCommit, TextKey};
+use vivat_shared::details::{AddedColumn, Details, TableCommit, TextKey};
 use vivat_shared::view::{JobState, JobView};
 
 use crate::details::Remark;
@@ -8,11 +8,11 @@ use crate::format::sql_line;
 use crate::quantity::counted;
 
 pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
-    let mut remarks = Vec::from_iter(stale_ledger(job));
     if job.state == JobState::Succeeded {
-        remarks.extend(merge_remarks(&job.details));
+        merge_remarks(&job.details)
+    } else {
+        Vec::new()
     }
-    remarks
 }
 
 /// Returns a clause for each thing that a commit has changed or left alone.
@@ -109,31 +109,4 @@ fn sql_name(data_type: &str) -> &str {
         "timestamp_ntz" => "timestamp",
         same => same,
     }
-}
-
-/// Warns that loads may double rows or miss some. It is printed also under `--quiet`.
-pub fn stale_ledger(job: &JobView) -> Option<Remark> {
-    let stale: StaleLedger = job.details.get()?;
-    let version = stale.version;
-    let repair = "load once with --overwrite in the place of --append, which removes the rows of \
-                  all files that are no longer in the input";
-    let text = match stale.reason() {
-        StaleReason::Overwrites => {
-            "the table has kept its own rows, but --overwrite forgets which files were loaded: \
-             move them out of the input, or the next load adds them again; `delete from` removes \
-             rows and remembers the files"
-                .to_owned()
-        }
-        StaleReason::Overwritten => format!(
-            "version {version} overwrote the table from its own rows, and unlike `delete from` \
-             that forgets which files were loaded: if their rows are there twice now, {repair}"
-        ),
-        StaleReason::Restored => format!(
-            "version {version} is a RESTORE, and files whose rows it took back still count as \
-             loaded: load them with --reload FILE --replace-where CONDITION --yes in the place of \
-             --append, which removes the rows that match; or {repair}. With --merge-on, only add \
-             --reload FILE"
-        ),
-    };
-    Some(Remark::new("stale-ledger", text))
 }

@@ -4,10 +4,9 @@
 
 use serde::Serialize;
 use vivat_shared::details::{
-    AbsentColumn, Details, DialectRemark, DroppedCounters, EmptyInput, FirstLoad, GoneFiles,
-    HiddenNames, HiddenObjects, LoadFiles, NewColumn, NewTable, OutdatedResults, OverruledWorker,
-    ReplacedInputs, RetypedColumn, UncheckedAbsence, UndeletedFiles, UnguardedOutput,
-    UnguardedTable, WidenedColumn, WrittenFiles,
+    AbsentColumn, Details, DialectRemark, DroppedCounters, EmptyInput, HiddenNames, HiddenObjects,
+    LoadFiles, NewColumn, NewTable, OutdatedResults, OverruledWorker, ReplacedInputs,
+    RetypedColumn, UncheckedAbsence, UndeletedFiles, UnguardedOutput, WidenedColumn, WrittenFiles,
 };
 use vivat_shared::health::HealthCause;
 use vivat_shared::ids::WorkerId;
@@ -125,19 +124,6 @@ fn overruled_worker(overruled: OverruledWorker) -> Remark {
 
 fn load_remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = Vec::new();
-    if job.details.get::<FirstLoad>().is_some() {
-        let text = "no earlier load has written this table; if it had the rows of these files, \
-                    they are there twice: --overwrite in the place of --append removes all rows, \
-                    also those of other writers, and loads only the files that are there now";
-        remarks.push(Remark::new("first-load", text));
-    }
-    if let Some(UnguardedTable { writer }) = job.details.get() {
-        let text = format!(
-            "commits to this Delta table cannot exclude each other, for lack of hard links or \
-             conditional puts: a writer other than {writer} could lose rows"
-        );
-        remarks.push(Remark::new("unguarded-table", text));
-    }
     for RetypedColumn { name } in job.details.all() {
         let text = format!(
             "`{name}` is text, as in the table: to compare or sort it as a number, cast it"
@@ -157,10 +143,6 @@ fn source_remarks(job: &JobView) -> Vec<Remark> {
         let text = format!("{file} changes column `{name}` {change}");
         remarks.push(Remark::new("widened-column", text));
     }
-    if job.state != JobState::Succeeded {
-        return remarks;
-    }
-    remarks.extend(gone_files(job));
     remarks
 }
 
@@ -168,20 +150,10 @@ fn source_remarks(job: &JobView) -> Vec<Remark> {
 /// the file of a value that does not fit.
 pub fn source_warnings(job: &JobView) -> Vec<Remark> {
     if job.state == JobState::Succeeded {
-        Vec::from_iter(gone_files(job))
+        Vec::new()
     } else {
         source_remarks(job)
     }
-}
-
-fn gone_files(job: &JobView) -> Option<Remark> {
-    let GoneFiles { count, first } = job.details.get()?;
-    let files = counted(count, "loaded file");
-    let text = format!(
-        "the overwrite removes the rows of {files} gone from the input, like {first}; the \
-         table's earlier versions have them until a vacuum"
-    );
-    Some(Remark::new("gone-files", text))
 }
 
 /// Returns true if a load has created no table, because its files have no rows.

@@ -129,6 +129,19 @@ impl WholeFile {
             .map_err(|error| self.error(error))
     }
 
+    /// Opens the file without its compression, to be read from the start to the end.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be opened, or has changed.
+    pub fn open_unpacked(&self) -> Result<Box<dyn InputReader>, EngineError> {
+        let mut stored = self.open()?;
+        stored.expect(0..self.file.bytes);
+        let (reader, _) = super::unpacked(stored, super::name_of(&self.file), super::FRONT_BYTES)
+            .map_err(|error| self.error(error))?;
+        Ok(Box::new(reader))
+    }
+
     /// Does what [`Self::bytes`] does, with an open file.
     ///
     /// # Errors

@@ -60,7 +60,10 @@ pub fn plan_counters(findings: PlanFindings) -> Counters {
 }
 
 fn add_load_start(replaces: &mut Option<OutputIdentity>, details: &Details) {
-    if let Some(LoadStart { commits, ledger_id }) = details.get() {
+    if let Some(LoadStart {
+        commits, ledger_id, ..
+    }) = details.get()
+    {
         *replaces = Some(OutputIdentity {
             device: commits.cast_unsigned(),
             inode: ledger_id.cast_unsigned(),
@@ -74,5 +77,6 @@ pub fn load_start(replaces: &OutputIdentity) -> LoadStart {
     LoadStart {
         commits: replaces.device.cast_signed(),
         ledger_id: replaces.inode.cast_signed(),
+        is_ledger_only: false,
     }
 }

@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use super::{Detail, Rule};
+use super::{Detail, Rule, Scope};
 
 /// What a job has committed that deletes, replaces or compacts rows.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -68,29 +68,27 @@ impl Detail for DroppedPartitions {
     const RULE: Rule = Rule::ONE;
 }
 
-/// Why the ledger of a table may not fit its rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
-pub enum StaleReason {
-    /// This job has overwritten the table from its own rows.
-    Overwrites = 0,
-    /// An earlier job has.
-    Overwritten = 1,
-    /// Another tool has restored an older version.
-    Restored = 2,
+/// The `--key` of a job without a cluster. No master outlives that job, so its table remembers it.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct TableKey {
+    /// The key, as it was typed.
+    #[prost(string, tag = "1")]
+    pub key: String,
+    /// A hash of the command line. It is positive, because it becomes a transaction id.
+    #[prost(int64, tag = "2")]
+    pub request: i64,
 }
 
-/// The ledger of a table may not fit its rows.
+impl Detail for TableKey {
+    const KIND: &'static str = "keys-of-tables";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
+}
+
+/// The table has the job's [`TableKey`] already, so the job writes nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct StaleLedger {
-    /// Why.
-    #[prost(enumeration = "StaleReason", tag = "1")]
-    pub reason: i32,
-    /// The version that has caused it.
-    #[prost(uint64, tag = "2")]
-    pub version: u64,
-}
+pub struct RepeatedKey {}
 
-impl Detail for StaleLedger {
-    const KIND: &'static str = "stale-ledgers";
+impl Detail for RepeatedKey {
+    const KIND: &'static str = "repeated-keys-of-tables";
     const RULE: Rule = Rule::ONE;
 }

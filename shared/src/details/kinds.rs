@@ -170,19 +170,6 @@ impl Detail for UnguardedOutput {
     const RULE: Rule = Rule::ONE;
 }
 
-/// Commits to the job's Delta table cannot exclude each other.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct UnguardedTable {
-    /// The host and the mount through which the job writes.
-    #[prost(string, tag = "1")]
-    pub writer: String,
-}
-
-impl Detail for UnguardedTable {
-    const KIND: &'static str = "unguarded-tables";
-    const RULE: Rule = Rule::ONE;
-}
-
 /// Files beside the result that its commit could not delete.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct UndeletedFiles {

@@ -20,22 +20,6 @@ impl Detail for LoadFiles {
     const RULE: Rule = Rule::ONE;
 }
 
-/// The loaded files that an overwrite has not read again, so that their rows are removed.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct GoneFiles {
-    /// How many.
-    #[prost(uint64, tag = "1")]
-    pub count: u64,
-    /// The first of them.
-    #[prost(string, tag = "2")]
-    pub first: String,
-}
-
-impl Detail for GoneFiles {
-    const KIND: &'static str = "gone-files";
-    const RULE: Rule = Rule::ONE;
-}
-
 /// The new files that a job with `--reload` leaves for the next load.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct WaitingFiles {
@@ -72,7 +56,8 @@ impl Detail for WidenedColumn {
     }
 }
 
-/// This is the first load into a table that was written in another way.
+/// This is the first load into a table that was written in another way. Only releases up to 0.7.0
+/// report it, and the counters of their jobs still show it.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct FirstLoad {}
 
@@ -90,6 +75,9 @@ pub struct LoadStart {
     /// The ledger that the plan has written, or 0.
     #[prost(int64, tag = "2")]
     pub ledger_id: i64,
+    /// The load has no new files. It only records that loaded ones have other names now.
+    #[prost(bool, tag = "3")]
+    pub is_ledger_only: bool,
 }
 
 impl Detail for LoadStart {

@@ -12,7 +12,7 @@ use vivat_engine::{CancelFlag, EngineError, WholeInput};
 use vivat_shared::details::ColumnSpelling;
 
 use crate::delta::read::{commit_infos, commits};
-use crate::delta::write::{PRINTED_COLUMNS, READS_TABLE};
+use crate::delta::write::{PRINTED_COLUMNS, READS_TABLE, restored_version};
 
 /// Only the first such merge reads more than a few commits, because it records the answer.
 const COMMITS_MAX: usize = 1_000;
@@ -89,12 +89,6 @@ fn has_printed(log: &WholeInput, key: &str, cancel: &CancelFlag) -> Result<bool,
         }
     }
     Ok(was_printed)
-}
-
-fn restored_version(info: &Value) -> Option<u64> {
-    let version = &info["operationParameters"]["version"];
-    let version = version.as_u64().or_else(|| version.as_str()?.parse().ok());
-    version.filter(|_| info["operation"] == "RESTORE")
 }
 
 fn is_of_printing_engine(info: &Value) -> bool {

@@ -118,7 +118,7 @@ pub const ENTRY: ProgramEntry = ProgramEntry {
             OVERWRITE_SCHEMA,
             "let an overwrite change the columns and partitions of the Delta table",
         ),
-        flag(YES, "remove what the job would otherwise refuse to"),
+        flag(YES, "do what the job would otherwise refuse to"),
         text(
             OPERATION,
             "`vivat sql` sets it for a statement like `delete`, which changes the job's output",

@@ -10,7 +10,9 @@ use vivat_files::remote::shown;
 use vivat_files::source::OwnOutput;
 use vivat_files::source::delta::is_remote_table;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{Detail, DiscardedPlan, PlannedRestore, Restored, Rule, Scope};
+use vivat_shared::details::{
+    Detail, DiscardedPlan, PlannedRestore, RepeatedKey, Restored, Rule, Scope,
+};
 use vivat_shared::job::{OutputLocation, StepSpec, is_url};
 use vivat_shared::query::{PARTS_FORMAT, PROGRAM, TABLES};
 use vivat_shared::stage::ReplanReason;
@@ -56,6 +58,7 @@ pub(crate) fn open_delta_table(attempt: &Attempt<'_>) -> Result<Option<DeltaTabl
             .iter()
             .any(|input| own.is_named_by(input));
     table.spellings = attempt.grant.details.all().collect();
+    table.key = attempt.grant.details.get();
     table.past = job_past(attempt.grant);
     table.outdated_round = outdated_rounds(attempt).max();
     Ok(Some(table))
@@ -78,7 +81,9 @@ pub(crate) fn inspect_table(attempt: &Attempt<'_>) -> Result<Option<Load>, Fault
     let remembered = if is_retry { grant.details.get() } else { None };
     grant.tell(&table.check_age(remembered)?);
     let load = table.inspect().map_err(failed)?;
-    if load.is_committed {
+    if load.is_repeated {
+        grant.tell(&RepeatedKey {});
+    } else if load.is_committed {
         if let Some(EarlierRestore { restored }) = grant.details.get() {
             grant.tell(&PlannedRestore { restored });
         }
@@ -115,7 +120,7 @@ pub(crate) fn begin_load(attempt: &Attempt<'_>, load: Load) -> Result<Prepared, 
     let is_first = attempt.id.task.round.step == 0;
     if is_first
         && let Some(start) = load
-            .begin(|warning| attempt.grant.tell(&warning))
+            .begin()
             .map_err(|cause| attempt.unless_stopped(cause))?
     {
         attempt.grant.tell(&start);

@@ -15,18 +15,20 @@ use std::collections::HashSet;
 use std::io;
 
 use serde::Deserialize;
-use vivat_engine::delta_log::{self, AddedFile, Commit, DeltaLog, Removes};
+use vivat_engine::delta_log::{self, AddedFile, Commit, DeltaLog, Removes, RivalChange};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{
-    Details, DroppedPartitions, LoadStart, StaleLedger, StaleReason, TableCommit,
-};
+use vivat_shared::details::{Details, DroppedPartitions, LoadStart, RepeatedKey, TableCommit};
 use vivat_shared::query::{PROGRAM, RELOAD};
 use vivat_shared::shown::{shown, thousands};
 
 use super::conflict::Conflict;
+use super::history;
+use super::key::{has_key, own_transactions};
 use super::ledger::{self, Ledger};
+use super::relist::commit_ledger;
 use super::version::RACES_MAX;
 use super::writer::Writer;
+use super::written::empty_ledger;
 use super::{DeltaTable, Exclusion, IfExists, PENDING_FOLDER};
 use crate::output::AcceptedTask;
 use crate::output::faults::point;
@@ -71,6 +73,8 @@ enum Rebase {
     /// It is there already, or the job has none.
     Needless,
     Done(Box<Ledger>),
+    /// A write without `--only-new` commits without it.
+    Dropped,
     Lost(Conflict),
 }
 
@@ -90,7 +94,11 @@ impl Staged {
             .rewrite()
             .is_some_and(|rewrite| rewrite.removed.is_empty())
             && self.commit.files.is_empty()
-            && matches!(self.ledger, StagedLedger::None)
+            && match &self.ledger {
+                StagedLedger::None => true,
+                StagedLedger::Written(_, ledger) => ledger.is_of_write,
+                StagedLedger::Swept => false,
+            }
     }
 }
 
@@ -103,8 +111,12 @@ impl DeltaTable {
         tasks: &[AcceptedTask],
     ) -> Result<CommitEnd, FailureCause> {
         point("commit-begin").map_err(|error| self.cause(&error))?;
-        self.try_commit(planned, tasks)
-            .map_err(|cause| self.gate.add_doubt(cause))
+        let end = if planned.is_ledger_only {
+            commit_ledger(self, planned)
+        } else {
+            self.try_commit(planned, tasks)
+        };
+        end.map_err(|cause| self.gate.add_doubt(cause))
     }
 
     fn try_commit(
@@ -113,7 +125,9 @@ impl DeltaTable {
         tasks: &[AcceptedTask],
     ) -> Result<CommitEnd, FailureCause> {
         let failed = |error: io::Error| self.cause(&error);
-        let LoadStart { commits, ledger_id } = planned;
+        let LoadStart {
+            commits, ledger_id, ..
+        } = planned;
         // This comes first, because an attempt that commits meanwhile deletes the journals.
         let mut staged = self.staged(tasks, ledger_id);
 
@@ -136,11 +150,8 @@ impl DeltaTable {
             // The plan may have run on another worker, with another mount.
             let writer = self.claim(version)?;
             let staged = staged.as_ref().map_err(FailureCause::clone)?;
-            if staged.changes_nothing() {
-                // The notes stay, because no transaction id would tell a second attempt of this.
-                return Ok(Some(CommitEnd::Done(Details::from_iter([
-                    self.summary(&staged.commit, None)
-                ]))));
+            if let Some(details) = self.end_without_commit(log.as_ref(), staged)? {
+                return Ok(Some(CommitEnd::Done(details)));
             }
             if let Some(conflict) = self
                 .find_conflict(log.as_ref(), &staged.commit)
@@ -148,10 +159,9 @@ impl DeltaTable {
             {
                 return self.give_up(conflict, staged).map(Some);
             }
-            let rebased = match self.rebase(log.as_ref(), staged) {
-                Ok(Rebase::Needless) => None,
-                Ok(Rebase::Done(ledger)) => Some(*ledger),
+            let rebased = match self.rebase(log.as_ref(), version, staged) {
                 Ok(Rebase::Lost(conflict)) => return self.give_up(conflict, staged).map(Some),
+                Ok(rebased) => rebased,
                 // Still later loads have deleted the rival's ledger.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && race + 1 < RACES_MAX => {
                     return Ok(None);
@@ -172,7 +182,7 @@ impl DeltaTable {
                 .describe(log.as_ref(), version, staged)
                 .map_err(failed)?;
             if self
-                .publish(log.as_mut(), staged, rebased.as_ref(), &writer, commits)
+                .publish(log.as_mut(), staged, &rebased, &writer, commits)
                 .map_err(failed)?
             {
                 details.extend(small_files.take());
@@ -180,6 +190,23 @@ impl DeltaTable {
             }
             Ok(None)
         })
+    }
+
+    /// Returns what the job tells, if it has nothing to commit.
+    fn end_without_commit(
+        &self,
+        log: &dyn DeltaLog,
+        staged: &Staged,
+    ) -> Result<Option<Details>, FailureCause> {
+        if has_key(self, log)? {
+            // The same line has run beside this one, and was faster.
+            self.abandon(staged.own_files());
+            return Ok(Some(Details::from_iter([RepeatedKey {}])));
+        }
+        // The notes stay, because no transaction id would tell a second attempt of this.
+        Ok(staged
+            .changes_nothing()
+            .then(|| Details::from_iter([self.summary(&staged.commit, None)])))
     }
 
     /// Ends a job that an earlier attempt has committed. Unless that one has deleted the journals,
@@ -283,12 +310,35 @@ impl DeltaTable {
     }
 
     /// Returns the job's ledger on top of the last one, if another load has committed meanwhile.
-    fn rebase(&self, log: &dyn DeltaLog, staged: &Staged) -> io::Result<Rebase> {
+    fn rebase(
+        &self,
+        log: &dyn DeltaLog,
+        version: Option<u64>,
+        staged: &Staged,
+    ) -> io::Result<Rebase> {
+        let commit = &staged.commit;
+        let has_no_rows = commit.files.is_empty() && !self.reads_only_new();
+        if has_no_rows && matches!(commit.removes, Removes::All) {
+            let last = log.transaction(ledger::APPLICATION)?;
+            return Ok(Rebase::Done(Box::new(empty_ledger(self, last))));
+        }
         let own = match &staged.ledger {
             StagedLedger::None => return Ok(Rebase::Needless),
             StagedLedger::Swept => return Ok(Rebase::Lost(Conflict::Load)),
             StagedLedger::Written(_, own) => own,
         };
+        // A query like `limit 0` reads its files only for their columns.
+        if has_no_rows {
+            return Ok(Rebase::Dropped);
+        }
+        // The ledger would hide what another tool has done since the plan.
+        if history::has_break_between(log, commit.planned, version)? {
+            return Ok(if own.is_of_write {
+                Rebase::Dropped
+            } else {
+                Rebase::Lost(Conflict::Rival(RivalChange::Rows))
+            });
+        }
         Ok(match log.transaction(ledger::APPLICATION)? {
             last if last == own.parent() => Rebase::Needless,
             Some(last) => match own.rebased(self.store.as_ref(), last)? {
@@ -373,15 +423,6 @@ impl DeltaTable {
                 columns: before.partition_by.join(","),
             });
         }
-        if let (Removes::All, StagedLedger::Written(_, own)) = (&commit.removes, &staged.ledger)
-            && commit.reads_table
-            && own.parent().is_some()
-        {
-            details.add(&StaleLedger {
-                reason: StaleReason::Overwrites.into(),
-                version,
-            });
-        }
         Ok(details)
     }
 
@@ -408,19 +449,25 @@ impl DeltaTable {
         &self,
         log: &mut dyn DeltaLog,
         staged: &Staged,
-        rebased: Option<&Ledger>,
+        rebased: &Rebase,
         writer: &Writer,
         commits: i64,
     ) -> io::Result<bool> {
-        let mut transactions = vec![(self.application(), self.past.next_transaction(commits))];
+        let mut transactions = own_transactions(self, commits);
         let mut garbage = staged.rejected.clone();
-        if let StagedLedger::Written(mut id, _) = staged.ledger {
-            if let Some(rebased) = rebased {
-                garbage.push(ledger::name(id));
-                id = rebased.write(self.store.as_ref())?;
-            }
-            transactions.push((ledger::APPLICATION.to_owned(), id));
+        let planned = match staged.ledger {
+            StagedLedger::Written(id, _) => Some(id),
+            StagedLedger::None | StagedLedger::Swept => None,
+        };
+        let id = match rebased {
+            Rebase::Needless => planned,
+            Rebase::Done(ledger) => Some(ledger.write(self.store.as_ref())?),
+            Rebase::Dropped | Rebase::Lost(_) => None,
+        };
+        if id != planned {
+            garbage.extend(planned.map(ledger::name));
         }
+        transactions.extend(id.map(|id| (ledger::APPLICATION.to_owned(), id)));
 
         self.write_version(log, writer, commits, garbage, |log| {
             log.commit(&staged.commit, &transactions)

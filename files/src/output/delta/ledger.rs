@@ -1,4 +1,4 @@
-//! The ledgers, which list the inputs that loads have read.
+//! The ledgers, which list the inputs that loads and other writes have read.
 //!
 //! A plan writes a ledger under a random id, and its meaning never changes. The commit of the rows
 //! also sets a transaction id to that number. So the table's log says which ledger counts, and rows
@@ -15,6 +15,9 @@ use serde_json::value::RawValue;
 use vivat_engine::delta_log::{DeltaLog, TableFolder};
 
 use super::conflict::Conflict;
+use super::content::Content;
+use super::history::History;
+use super::written;
 
 /// The application whose transaction id names the last ledger.
 pub(super) const APPLICATION: &str = "vivat-loads";
@@ -45,19 +48,21 @@ pub(super) struct LoadedFile {
     /// The SQL condition that finds its rows, if the table has the names of files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
+    /// What a small compressed file unpacks to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unpacked: Option<Content>,
+    /// Where a later load has found it. That path has an entry of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_to: Option<String>,
+    /// The hash of the query that has read it, if that was no load, and may have left out rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter: Option<u64>,
 }
-
-/// What a local file keeps when it is moved: its size, time and checksum.
-pub(super) type Marks = (u64, String, u32);
 
 impl LoadedFile {
     pub(super) fn has_same_contents(&self, other: &Self) -> bool {
         let has_same_checksum = self.crc32c.is_some() && self.crc32c == other.crc32c;
         self.bytes == other.bytes && (has_same_checksum || self.version == other.version)
-    }
-
-    pub(super) fn marks(&self) -> Option<Marks> {
-        Some((self.bytes, self.version.clone(), self.crc32c?))
     }
 }
 
@@ -113,6 +118,9 @@ pub(super) struct Ledger {
     pub chain_id: Option<u64>,
     /// `None` if it cannot be put on top of another ledger than its parent.
     pub basis: Option<Basis>,
+    /// Its job was no load. It has skipped no file, so it cannot lose to another ledger.
+    pub is_of_write: bool,
+    pub history: History,
 }
 
 /// What a load has relied on. It loses to a rival that changes any of it.
@@ -133,6 +141,12 @@ pub(super) struct Chain {
     ledgers: Vec<(i64, Ledger)>,
     /// Each file by its path, with the position of the last ledger that lists it.
     files: BTreeMap<String, (usize, LoadedFile)>,
+    /// What the next ledger will say of the table.
+    pub history: History,
+    /// The table's last ledger, if another tool has restored the version of this chain since.
+    pub undone: Option<i64>,
+    /// Only the id of its last ledger is known.
+    pub is_unread: bool,
 }
 
 impl Chain {
@@ -146,6 +160,7 @@ impl Chain {
             ))
         };
         let newest = read(last)?;
+        let history = newest.1.history.clone();
         let needed = newest.1.needed().iter().copied();
         let mut ledgers = needed.map(read).collect::<io::Result<Vec<_>>>()?;
         ledgers.push(newest);
@@ -156,19 +171,43 @@ impl Chain {
                 files.insert(file.path.clone(), (position, file));
             }
         }
-        Ok(Self { ledgers, files })
+        Ok(Self {
+            ledgers,
+            files,
+            history,
+            ..Self::default()
+        })
     }
 
     /// Returns a chain of which only the last id is known. That is enough to replace it.
     pub(super) fn unread(last: i64) -> Self {
         Self {
             ledgers: vec![(last, Ledger::default())],
-            files: BTreeMap::new(),
+            is_unread: true,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the chain of a table without a ledger, whose rows may be those of any file.
+    pub(super) fn unknown() -> Self {
+        Self {
+            history: History::unknown(),
+            ..Self::default()
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.ledgers.is_empty()
+    }
+
+    /// Returns true if a release up to 0.7.0 has listed its files, without the table's place.
+    pub(super) fn is_unplaced(&self) -> bool {
+        self.history.places.is_empty() && !self.files.is_empty()
+    }
+
+    /// Returns true if such a release has left it without files.
+    pub(super) fn is_blank(&self) -> bool {
+        self.history.places.is_empty() && self.files.is_empty()
     }
 
     /// Returns the last ledger, without its files.
@@ -203,7 +242,8 @@ impl Chain {
     /// Returns the first ledger of the chain that replaces this one.
     pub(super) fn replace(self, files: Vec<LoadedFile>, source: Option<Source>) -> Ledger {
         Ledger {
-            earlier: self.ids(),
+            earlier: self.undone.map_or_else(|| self.ids(), |last| vec![last]),
+            history: self.history,
             is_complete: true,
             files,
             sources: Vec::from_iter(source),
@@ -220,6 +260,7 @@ impl Chain {
             is_complete: true,
             files: self.files.into_values().map(|(_, file)| file).collect(),
             sources: newest_sources(None, self.ledgers),
+            history: self.history,
             chain_id: Some(rand::random()),
             ..Ledger::default()
         }
@@ -239,12 +280,25 @@ impl Chain {
                 .collect(),
         };
 
+        if let Some(last) = self.undone {
+            let mut ledger = self.restore(Some(last));
+            ledger.files.splice(..0, files);
+            if let Some(source) = source {
+                ledger.sources.retain(|older| older.key != source.key);
+                ledger.sources.insert(0, source);
+            }
+            ledger.basis = Some(basis);
+            return ledger;
+        }
+
         let mut lists = vec![Vec::new(); self.ledgers.len()];
         for (position, file) in self.files.into_values() {
             lists[position].push(file);
         }
         if lists.len() >= SHORT_CHAIN {
-            while let Some(list) = lists.pop_if(|list| list.len() < SIZE_FACTOR * files.len()) {
+            while let Some(list) =
+                lists.pop_if(|list| list.len() < SIZE_FACTOR * files.len().max(1))
+            {
                 files.extend(list);
             }
         }
@@ -258,6 +312,7 @@ impl Chain {
             sources,
             chain_id: chain_id.or(Some(0)),
             basis: Some(basis),
+            history: self.history,
             ..Ledger::default()
         }
     }
@@ -366,7 +421,17 @@ impl Ledger {
         folder: &dyn TableFolder,
         last: i64,
     ) -> io::Result<Result<Self, Conflict>> {
-        let chain = Chain::read(folder, last)?;
+        let mut chain = Chain::read(folder, last)?;
+        chain.history.join(&self.history);
+        if self.is_of_write
+            && let Some(basis) = &self.basis
+        {
+            let files = self.files.iter().take(basis.files).cloned();
+            return Ok(Ok(Self {
+                job: self.job.clone(),
+                ..written::append(chain, files)
+            }));
+        }
         let is_same_chain = chain
             .newest()
             .is_some_and(|rival| rival.chain_id == self.chain_id);

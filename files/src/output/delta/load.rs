@@ -5,13 +5,14 @@ use std::io;
 use vivat_engine::delta_log::{self, DeltaLog, TableFolder};
 use vivat_engine::{NewFiles, Target};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{LoadStart, StaleLedger, StaleReason, UnguardedTable};
+use vivat_shared::details::{Details, LoadStart};
 use vivat_shared::shown::shown;
 use vivat_shared::table_output::Operation;
 
-use super::ledger::{self, Chain, Ledger};
+use super::history::Gap;
+use super::key::has_key;
+use super::ledger::Ledger;
 use super::loaded::LoadedFiles;
-use super::writer::Writer;
 use super::{DeltaTable, FirstPlan, IfExists, MARKER};
 use crate::output::faults::point;
 
@@ -26,10 +27,10 @@ pub struct Load {
     first_plan: FirstPlan,
     /// An earlier run of this job has committed.
     pub is_committed: bool,
+    /// That was a run of the same line with the same key.
+    pub is_repeated: bool,
     /// Tells new inputs from loaded ones.
     pub files: LoadedFiles,
-    /// Why the ledger may not fit the table's rows.
-    pub stale_ledger: Option<StaleLedger>,
 }
 
 impl DeltaTable {
@@ -39,50 +40,21 @@ impl DeltaTable {
         let mut log = delta_log::open(self.store.clone()).map_err(failed)?;
         let mut reads = 0;
         loop {
-            let mut load = self.inspect_log(log.as_mut())?;
+            let (mut load, version) = self.inspect_log(log.as_mut())?;
             reads += 1;
-            match self.read_ledgers(log.as_ref()) {
+            match self.read_ledgers(log.as_ref(), version) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound && reads < READS_MAX => {}
                 Err(error) => return Err(failed(io::Error::other(error.to_string()))),
                 Ok(chain) => {
-                    let overwrites = self.if_exists == IfExists::Overwrite;
-                    if self.reads_only_new()
-                        && (self.if_exists == IfExists::Append || self.merges())
-                        && !chain.is_empty()
-                    {
-                        load.stale_ledger =
-                            log.stale_ledger(ledger::APPLICATION).map_err(failed)?;
-                    }
-                    if self.merges() {
-                        // The other reasons warn of doubled rows.
-                        load.stale_ledger
-                            .take_if(|stale| stale.reason() != StaleReason::Restored);
-                    }
-                    load.files = LoadedFiles::new(&self.display, chain, overwrites);
-                    load.files.merges = self.merges();
+                    load.files = LoadedFiles::new(self, chain);
                     return Ok(load);
                 }
             }
         }
     }
 
-    fn read_ledgers(&self, log: &dyn DeltaLog) -> io::Result<Chain> {
-        let Some(last) = log.transaction(ledger::APPLICATION)? else {
-            return Ok(Chain::default());
-        };
-        if !self.reads_only_new() {
-            return Ok(Chain::unread(last));
-        }
-        match Chain::read(self.store.as_ref(), last) {
-            // An overwrite is the way out if a ledger is lost.
-            Err(error) if self.if_exists == IfExists::Overwrite && ledger::is_lost(&error) => {
-                Ok(Chain::unread(last))
-            }
-            read => read,
-        }
-    }
-
-    fn inspect_log(&self, log: &mut dyn DeltaLog) -> Result<Load, FailureCause> {
+    /// Also returns the table's newest version.
+    fn inspect_log(&self, log: &mut dyn DeltaLog) -> Result<(Load, Option<u64>), FailureCause> {
         let failed = |error: io::Error| self.cause(&error);
         let version = log.refresh().map_err(|error| match error.kind() {
             io::ErrorKind::NotADirectory => self.conflict("it is a file, and a table is a folder"),
@@ -105,6 +77,8 @@ impl DeltaTable {
                  again if it has not",
             )
         })?;
+        let is_repeated = !is_committed && has_key(self, log)?;
+        let is_committed = is_committed || is_repeated;
 
         if !is_committed && let Some(version) = version {
             self.check_past(version)?;
@@ -117,7 +91,7 @@ impl DeltaTable {
         if let Some(obstacle) = log.obstacle(self.needs()) {
             return Err(self.protected(&obstacle));
         }
-        Ok(Load {
+        let load = Load {
             table: self.clone(),
             target: Target {
                 replaced: definition.clone().filter(|_| self.output.overwrites_schema),
@@ -126,9 +100,10 @@ impl DeltaTable {
             },
             first_plan: noted.unwrap_or(FirstPlan { version, commits }),
             is_committed,
+            is_repeated,
             files: LoadedFiles::default(),
-            stale_ledger: None,
-        })
+        };
+        Ok((load, version))
     }
 
     /// Keeps a job of a backup from removing rows that came after its end. It may have been
@@ -170,13 +145,29 @@ impl DeltaTable {
 }
 
 impl Load {
-    /// Returns true if it adds files to a table that exists, but that no load has written.
-    pub fn is_first_of_old_table(&self) -> bool {
-        // A merge cannot double rows.
-        let appends = self.table.if_exists != IfExists::Overwrite
-            && !self.table.merges()
-            && self.files.counts.new > 0;
-        appends && self.target.definition.is_some() && self.files.chain.is_empty()
+    /// Ends the listing of a load, and returns what the user must know.
+    ///
+    /// # Errors
+    ///
+    /// The load could double or lose rows, or `--reload` names no file.
+    pub fn check_listing(&mut self) -> Result<Details, FailureCause> {
+        if self.files.doubts_table() {
+            self.forget_gap_without_rows()?;
+        }
+        self.files.check_listing()
+    }
+
+    /// A table without rows has none of unknown files. Finding that out reads its log again.
+    fn forget_gap_without_rows(&mut self) -> Result<(), FailureCause> {
+        let history = &mut self.files.chain.history;
+        if history.gap != Some(Gap::UnknownRows) {
+            return Ok(());
+        }
+        let failed = |error: io::Error| self.table.cause(&error);
+        if self.first_plan.version.is_none() || !self.table.has_rows().map_err(failed)? {
+            history.gap = None;
+        }
+        Ok(())
     }
 
     /// Returns what the query's plan must know.
@@ -194,29 +185,27 @@ impl Load {
     }
 
     /// Writes down what the commit depends on. The commit gets the result, and with `None` it has
-    /// nothing to do. `warn` is called if commits cannot exclude each other.
-    pub fn begin(
-        self,
-        warn: impl FnOnce(UnguardedTable),
-    ) -> Result<Option<LoadStart>, FailureCause> {
-        if self.target().files.is_some_and(|files| files.new == 0) {
+    /// nothing to do.
+    pub fn begin(self) -> Result<Option<LoadStart>, FailureCause> {
+        let is_idle = self.target().files.is_some_and(|files| files.new == 0);
+        if is_idle && (self.is_committed || !self.files.must_be_recorded) {
             return Ok(None);
         }
         let table = self.table.clone();
         let failed = |error: io::Error| table.cause(&error);
         let folder: &dyn TableFolder = table.store.as_ref();
 
-        if let Some(name) = self.note_first_plan()?.unguarded_name() {
-            warn(UnguardedTable {
-                writer: name.to_owned(),
-            });
-        }
+        self.note_first_plan()?;
         let commits = self.first_plan.commits;
-        let ledger = self.into_ledger().map(|ledger| ledger.write(folder));
+        let ledger = self.into_ledger()?.map(|ledger| ledger.write(folder));
         let ledger = ledger.transpose().map_err(failed)?;
         point("ledger-written").map_err(failed)?;
         let ledger_id = ledger.unwrap_or(0);
-        Ok(Some(LoadStart { commits, ledger_id }))
+        Ok(Some(LoadStart {
+            commits,
+            ledger_id,
+            is_ledger_only: is_idle,
+        }))
     }
 
     /// Ends a plan that is a survey. Only a blind append may ignore the rows that come during it.
@@ -227,11 +216,11 @@ impl Load {
         Ok(())
     }
 
-    fn note_first_plan(&self) -> Result<Writer, FailureCause> {
+    fn note_first_plan(&self) -> Result<(), FailureCause> {
         let table = &self.table;
         let failed = |error: io::Error| table.cause(&error);
         let folder: &dyn TableFolder = table.store.as_ref();
-        let writer = table.claim(self.first_plan.version)?;
+        table.claim(self.first_plan.version)?;
         folder.put_new(MARKER, &[]).map_err(failed)?;
         let note = serde_json::to_vec(&self.first_plan).map_err(|error| failed(error.into()))?;
         let is_first = folder
@@ -240,7 +229,7 @@ impl Load {
         if !is_first {
             self.check_rival_note()?;
         }
-        Ok(writer)
+        Ok(())
     }
 
     /// Fails a plan that has read an earlier version than another plan of its job has noted.
@@ -262,18 +251,22 @@ impl Load {
     }
 
     /// Returns `None` if the commit leaves the list of loaded files as it is.
-    fn into_ledger(self) -> Option<Ledger> {
-        let overwrites = self.table.if_exists == IfExists::Overwrite;
-        // A table that only gets other types still has the rows of its files.
-        let converts = self.table.output.overwrites_schema && self.table.reads_table;
-        let forgets_files = overwrites && !converts && !self.files.chain.is_empty();
-        if !self.table.reads_only_new() && !forgets_files {
-            return None;
-        }
-        Some(Ledger {
+    fn into_ledger(mut self) -> Result<Option<Ledger>, FailureCause> {
+        let is_new_table = self.first_plan.version.is_none();
+        let ledger = if self.table.reads_only_new() {
+            self.files.into_ledger()
+        } else if self.table.output.operation.is_none() && self.files.records_write(is_new_table) {
+            if self.files.chain.is_empty() && !self.table.forgets_files() {
+                self.forget_gap_without_rows()?;
+            }
+            self.files.into_ledger_of_write(is_new_table)
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(Ledger {
             job: self.table.owner.tag(),
-            ..self.files.into_ledger()
-        })
+            ..ledger
+        }))
     }
 }
 
@@ -295,10 +288,10 @@ mod tests {
                 commits: 0,
             },
             is_committed: false,
+            is_repeated: false,
             files: LoadedFiles::default(),
-            stale_ledger: None,
         };
-        load.begin(drop)
+        load.begin()
     }
 
     fn table_in(folder: &tempfile::TempDir) -> Directory {

@@ -1,8 +1,5 @@
 //! Tells the new files of a load from loaded ones, and collects what its ledger will say.
-//!
-//! Advice that removes rows says which, because loaded files may have been deleted long ago.
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -12,100 +9,129 @@ use vivat_engine::{
 };
 use vivat_shared::attempt::InputOrigin;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{Details, GoneFiles, WaitingFiles};
-use vivat_shared::job::is_url;
-use vivat_shared::shown::{shown, thousands};
+use vivat_shared::details::{Details, WaitingFiles};
+use vivat_shared::table_output::TableOutput;
 
+use super::DeltaTable;
 use super::cut_off::{self, End, TAIL_BYTES, checksum};
-use super::ledger::{Chain, Ledger, LoadedFile, Marks, OVERWRITE, Source};
-use super::places::{Reload, plain_url, real_place, source_key, text};
-
-/// How much of its local inputs a plan reads for their checksums. That takes a few seconds.
-const CHECKSUM_BYTES_MAX: u64 = 4 << 30;
+use super::history::{Gap, History};
+use super::ledger::{Chain, Ledger, LoadedFile, Source};
+use super::names::stem;
+use super::places::{Reload, plain_url, real_place, source_key, source_place, table_place, text};
+use super::recognize::paths_at;
+use super::refusals::{Advisor, GoneFiles, Refusal, name_condition};
 
 /// The files of earlier loads, and those of this one.
 #[derive(Debug, Default)]
 pub struct LoadedFiles {
     /// The table, for messages.
     table: String,
+    /// Its path or URL, and those that it has had before.
+    pub(super) place: String,
+    pub(super) earlier_places: Vec<String>,
     pub(super) chain: Chain,
     pub(super) counts: NewFiles,
-    overwrites: bool,
-    /// The job has `--merge-on`, so a file can be applied again without a condition.
-    pub(super) merges: bool,
-    reloads: Vec<Reload>,
-    /// The source's key in the ledgers, and what the query's plan gets.
-    source: Option<(String, LoadSource)>,
+    /// The ledger begins anew.
+    pub(super) overwrites: bool,
+    pub(super) output: TableOutput,
+    /// See [`LoadedFile::filter`].
+    pub(super) filter: Option<u64>,
+    /// All rows of a job without `--only-new` come from the files that it records.
+    pub(super) knows_inputs: bool,
+    pub(super) reloads: Vec<Reload>,
+    /// The source's [place](source_place), and what the query's plan gets.
+    pub(super) source: Option<(String, LoadSource)>,
     learned: Option<Source>,
-    /// The real paths of all files of the input.
+    /// The real paths of all files of the input, and of those that the ledger has as they are.
     listed: HashSet<String>,
+    pub(super) unchanged: HashSet<String>,
     /// The files that the job reads, by their real paths.
-    read: BTreeMap<String, WholeFile>,
-    /// What this load's ledger lists: those files, and loaded ones that have another time now.
-    recorded: BTreeMap<String, LoadedFile>,
+    pub(super) read: BTreeMap<String, WholeFile>,
+    /// What this job's ledger lists: those files, and loaded ones with another name or time now.
+    pub(super) recorded: BTreeMap<String, LoadedFile>,
+    /// The new path of each loaded file that has one.
+    pub(super) moves: HashMap<String, String>,
+    /// The ledger is worth a commit even without new files.
+    pub(super) must_be_recorded: bool,
     /// How many new files a reload leaves for the next load.
     waiting: u64,
-    /// The first file that stops the load, and why. The advice needs the whole listing.
-    refused: Option<(String, String)>,
-    /// The paths of the loaded files by their marks. Only a load with new files needs them.
-    marked: OnceCell<HashMap<Marks, String>>,
-    checksum_bytes: u64,
+    /// The first changed file. Its advice needs the whole listing.
+    pub(super) changed: Option<Refusal>,
+    /// The files that `--yes` would load.
+    pub(super) doubtful: Vec<Refusal>,
     /// The last folder of an input, and the same without links.
     folder: (PathBuf, PathBuf),
 }
 
 impl LoadedFiles {
-    pub(super) fn new(table: &str, chain: Chain, overwrites: bool) -> Self {
+    pub(super) fn new(table: &DeltaTable, chain: Chain) -> Self {
+        let place = table_place(&table.place);
+        let mut earlier_places = chain.history.places.clone();
+        earlier_places.retain(|earlier| *earlier != place);
         Self {
-            table: table.to_owned(),
+            table: table.display.clone(),
+            place,
+            earlier_places,
             chain,
-            overwrites,
+            overwrites: table.forgets_files(),
+            output: table.output.clone(),
             ..Self::default()
         }
     }
 
-    /// Begins with the input of `--only-new`, by its name and pattern, and those of `--reload`.
-    pub fn open_source(
-        &mut self,
-        (name, pattern): (&str, &str),
-        is_one_file: bool,
-        reloads: &[String],
-    ) {
+    /// Begins with the input of `--only-new`, by its name and pattern.
+    pub fn open_source(&mut self, (name, pattern): (&str, &str), is_one_file: bool) {
         if self.source.is_some() {
             return;
         }
-        let key = source_key(name, pattern, is_one_file);
         let source = LoadSource {
             name: name.to_owned(),
-            columns: self.chain.source(&key).and_then(Source::columns),
-            resumed: BTreeMap::new(),
+            ..LoadSource::default()
         };
-        self.source = Some((key, source));
-        self.reloads = reloads.iter().map(|input| Reload::new(input)).collect();
+        self.source = Some((source_place(pattern, is_one_file), source));
+        let reloads = self.output.reload.iter();
+        self.reloads = reloads.map(|input| Reload::new(input)).collect();
+    }
+
+    /// Returns a path, and what it was at each earlier place of the table.
+    fn all_paths(&self, path: &str) -> Vec<String> {
+        paths_at(&self.place, &self.earlier_places, path)
+    }
+
+    pub(super) fn advisor(&self) -> Advisor<'_> {
+        Advisor {
+            table: &self.table,
+            merges: self.output.merge.is_some(),
+        }
     }
 
     pub(super) fn source(&self) -> Option<LoadSource> {
-        let (_, mut source) = self.source.clone()?;
+        let (place, mut source) = self.source.clone()?;
         let reloads_all = !self.reloads.is_empty()
             && self
                 .chain
                 .files()
-                .all(|file| self.read.contains_key(&file.path));
-        if self.overwrites || reloads_all {
-            source.columns = None;
+                .all(|file| file.moved_to.is_some() || self.read.contains_key(&file.path));
+        if !self.overwrites && !reloads_all {
+            source.columns = self
+                .all_paths(&place)
+                .iter()
+                .find_map(|place| self.chain.source(&source_key(&source.name, place)))
+                .and_then(Source::columns);
         }
         Some(source)
     }
 
     /// Returns true if an earlier load has read a file at or below this path or URL.
     pub fn has_loaded_below(&self, place: &str) -> bool {
+        let places = real_place(place).map_or_else(Vec::new, |place| self.all_paths(&place));
         let mut paths = self.chain.files().map(|file| Path::new(&file.path));
-        !self.overwrites
-            && real_place(place).is_some_and(|place| paths.any(|path| path.starts_with(&place)))
+        !self.overwrites && paths.any(|path| places.iter().any(|place| path.starts_with(place)))
     }
 
-    /// Returns true if the job must read this file, and [`add`](Self::add) it.
-    pub fn is_new(&mut self, whole: &WholeFile) -> Result<bool, EngineError> {
+    /// Returns true if this file may be new, and must be passed to [`select`](Self::select). It
+    /// reads no file that the ledger has as it is.
+    pub fn is_candidate(&mut self, whole: &WholeFile) -> Result<bool, EngineError> {
         let now = self.describe(whole)?;
         if !self.listed.insert(now.path.clone()) {
             return Ok(false);
@@ -113,7 +139,10 @@ impl LoadedFiles {
         if !self.reloads.is_empty() {
             return self.is_reloaded(whole, &now.path);
         }
-        let Some(before) = self.chain.file(&now.path).filter(|_| !self.overwrites) else {
+        if self.overwrites {
+            return Ok(!whole.is_empty());
+        }
+        let Some(before) = self.chain.file(&now.path) else {
             // An empty file waits for a later load, because its writer may only have begun.
             return Ok(!whole.is_empty());
         };
@@ -122,31 +151,12 @@ impl LoadedFiles {
             (Some(loaded), Some(downloaded)) => loaded == downloaded,
             _ => before.version == now.version,
         };
-        if before.bytes == now.bytes && is_same {
+        if before.bytes == now.bytes && is_same && before.filter.is_none() {
             self.counts.loaded += 1;
+            self.unchanged.insert(now.path);
             return Ok(false);
         }
-
-        if let Some(crc32c) = before.crc32c {
-            if before.bytes == now.bytes && checksum(whole, now.bytes)? == crc32c {
-                let touched = LoadedFile {
-                    version: now.version,
-                    ..before.clone()
-                };
-                self.recorded.insert(now.path, touched);
-                self.counts.loaded += 1;
-                return Ok(false);
-            }
-            if let Some(offset) = cut_off::resume_at(whole, before.bytes, crc32c)?
-                && let Some((_, source)) = &mut self.source
-            {
-                source.resumed.insert(whole.file.path.clone(), offset);
-                return Ok(true);
-            }
-        }
-        let refusal = (whole.file.display.clone(), self.changed(whole, before));
-        self.refused.get_or_insert(refusal);
-        Ok(false)
+        Ok(true)
     }
 
     /// A reload reads no other files, because their rows would not match its condition.
@@ -173,87 +183,29 @@ impl LoadedFiles {
         Ok(is_named)
     }
 
-    /// Says what to do about a loaded file that has changed.
-    fn changed(&self, whole: &WholeFile, before: &LoadedFile) -> String {
-        let change = if before.bytes == whole.file.bytes {
-            String::new()
-        } else {
-            format!(" from {} to {} bytes", before.bytes, whole.file.bytes)
-        };
-        if self.merges {
-            return format!(
-                "it has changed{change} since it was loaded into {}: to leave the table as it is, \
-                 move it out of the input; to merge all its rows again, add `--reload {}` once; \
-                 without --newest-by, they then replace those of later files",
-                self.table,
-                shell_word(&whole.file.display),
-            );
+    /// Returns true if the user must decide on the [gap](Gap) of the ledger.
+    pub(super) fn doubts_table(&self) -> bool {
+        if self.overwrites || self.output.is_confirmed || !self.reloads.is_empty() {
+            return false;
         }
-        let (condition, removed) = match &before.condition {
-            Some(condition) => (
-                shell_word(&for_both_names(condition, whole)),
-                "only this file's old rows",
-            ),
-            None => (
-                "CONDITION".to_owned(),
-                "all rows that match, so add --reload for each other file with such rows",
-            ),
-        };
-        format!(
-            "it has changed{change} since it was loaded into {}: to keep its old rows, move it out \
-             of the input; to replace them, load once with `--reload {} --replace-where \
-             {condition}` in the place of --append, which removes {removed}",
-            self.table,
-            shell_word(&whole.file.display),
-        )
-    }
-
-    /// Notes that the job reads a file.
-    pub fn add(&mut self, whole: WholeFile) -> Result<(), EngineError> {
-        let mut now = self.describe(&whole)?;
-        if !is_url(&now.path) && self.checksum_bytes + now.bytes <= CHECKSUM_BYTES_MAX {
-            self.checksum_bytes += now.bytes;
-            now.crc32c = Some(checksum(&whole, now.bytes)?);
+        let has_new = self.counts.new > 0 || !self.doubtful.is_empty();
+        match self.chain.history.gap {
+            None => false,
+            // A merge cannot double rows.
+            Some(Gap::UnknownRows) => has_new && self.output.merge.is_none(),
+            // Files that have left the input cannot be loaded again anyway.
+            Some(Gap::Overwritten(_) | Gap::Restored(_)) => {
+                let resumes = self
+                    .source
+                    .as_ref()
+                    .is_some_and(|(_, source)| !source.resumed.is_empty());
+                resumes || self.counts.loaded > 0 || !self.doubtful.is_empty()
+            }
         }
-
-        if !self.overwrites
-            && self.reloads.is_empty()
-            && !is_url(&now.path)
-            && let Some(old) = self.moved_from(&now)
-        {
-            let problem = format!(
-                "it has the time and the checksum of {}, whose rows are in {}: if it has moved, \
-                 take it out of the input; if it is another file, touch it",
-                shown(old),
-                self.table
-            );
-            self.refused
-                .get_or_insert((whole.file.display.clone(), problem));
-        }
-        self.read.insert(now.path.clone(), whole);
-        self.recorded.insert(now.path.clone(), now);
-        self.counts.new += 1;
-        Ok(())
-    }
-
-    /// Returns the path under which this very file was loaded.
-    fn moved_from(&self, file: &LoadedFile) -> Option<&String> {
-        let marks = file.marks()?;
-        let marked = self.marked.get_or_init(|| {
-            self.chain
-                .files()
-                .filter_map(|file| Some((file.marks()?, file.path.clone())))
-                .collect()
-        });
-        marked.get(&marks)
     }
 
     /// Ends the listing, and returns what the user must know.
-    ///
-    /// # Errors
-    ///
-    /// A loaded file has changed or moved, or `--reload` names no file.
-    pub fn check_listing(&mut self) -> Result<Details, FailureCause> {
+    pub(super) fn check_listing(&mut self) -> Result<Details, FailureCause> {
         if let Some(reload) = self.reloads.iter().find(|reload| !reload.has_matched) {
             return Err(FailureCause::InvalidInput {
                 path: reload.input.clone(),
@@ -262,30 +214,29 @@ impl LoadedFiles {
                     .to_owned(),
             });
         }
-        if let Some((path, problem)) = self.refused.take() {
-            // An overwrite would replace the table with its changes.
-            if self.merges {
-                return Err(FailureCause::InvalidInput {
-                    path,
-                    detail: problem,
-                });
-            }
-            let detail = match self.gone(|path| self.listed.contains(path)) {
-                None => format!("{problem}; {OVERWRITE}"),
-                Some(GoneFiles { count, first }) => format!(
-                    "{problem}; an overwrite would lose the rows of the loaded files that are gone \
-                     from the input ({}, like {})",
-                    thousands(count),
-                    shown(&first)
-                ),
-            };
-            return Err(FailureCause::InvalidInput { path, detail });
+        let advisor = self.advisor();
+        if let Some(changed) = &self.changed {
+            return Err(advisor.refuse_file(changed, &[], self.gone()));
+        }
+        let gap = self.chain.history.gap;
+        if let Some(gap) = gap
+            && self.doubts_table()
+        {
+            return Err(advisor.refuse_gap(gap, &self.doubtful, self.gone()));
+        }
+        if let [first, others @ ..] = &self.doubtful[..] {
+            return Err(advisor.refuse_file(first, others, self.gone()));
+        }
+        if self.overwrites
+            && self.counts.new > 0
+            && !self.output.is_confirmed
+            && let Some(gone) = self.gone()
+        {
+            return Err(advisor.refuse_overwrite(&gone));
         }
 
+        self.must_be_recorded |= gap.is_some() && self.output.is_confirmed && !self.overwrites;
         let mut details = Details::default();
-        if self.overwrites && self.counts.new > 0 {
-            details.extend(self.gone(|path| self.read.contains_key(path)));
-        }
         if self.waiting > 0 {
             details.add(&WaitingFiles {
                 count: self.waiting,
@@ -294,26 +245,41 @@ impl LoadedFiles {
         Ok(details)
     }
 
-    /// Counts the loaded files that are not there, also under another name.
-    fn gone(&self, is_there: impl Fn(&str) -> bool) -> Option<GoneFiles> {
-        let recorded = self.recorded.values();
-        let moved: HashSet<_> = recorded.filter_map(|file| self.moved_from(file)).collect();
-        let mut gone = self
-            .chain
-            .files()
-            .filter(|file| !is_there(&file.path) && !moved.contains(&file.path));
+    /// Counts the loaded files that an overwrite would not read, also under another name.
+    fn gone(&self) -> Option<GoneFiles> {
+        let present: HashSet<String> = self
+            .listed
+            .iter()
+            .filter(|path| !self.overwrites || self.recorded.contains_key(*path))
+            .flat_map(|path| self.all_paths(stem(path)))
+            .collect();
+        let displaced = self.displaced();
+        let mut gone = self.chain.files().filter(|file| {
+            let has_moved = file.moved_to.is_some() || self.moves.contains_key(&file.path);
+            !has_moved && (displaced.contains(&file.path) || !present.contains(stem(&file.path)))
+        });
         Some(GoneFiles {
             first: gone.next()?.path.clone(),
             count: 1 + gone.count() as u64,
         })
     }
 
+    /// Returns the paths that have lost their loaded files to others, as the oldest log does in a
+    /// rotation.
+    fn displaced(&self) -> HashSet<&String> {
+        self.moves
+            .values()
+            .filter(|path| !self.moves.contains_key(*path))
+            .collect()
+    }
+
     /// Takes what the query's plan has found in the files.
     pub fn learn(&mut self, report: &SourceReport) -> Result<(), EngineError> {
-        let Some((key, source)) = &self.source else {
+        let Some((place, source)) = &self.source else {
             return Ok(());
         };
-        self.learned = Some(Source::new(key.clone(), report.types_hash, &report.columns));
+        let key = source_key(&source.name, place);
+        self.learned = Some(Source::new(key, report.types_hash, &report.columns));
 
         for (path, file) in &mut self.recorded {
             let Some((whole, column)) = self.read.get(path).zip(report.filename_column.as_ref())
@@ -362,16 +328,61 @@ impl LoadedFiles {
         Ok(())
     }
 
-    pub(super) fn into_ledger(self) -> Ledger {
-        let files = self.recorded.into_values().collect();
+    /// Returns the ledger of a load.
+    pub(super) fn into_ledger(mut self) -> Ledger {
+        let history = &mut self.chain.history;
         if self.overwrites {
-            self.chain.replace(files, self.learned)
-        } else {
-            self.chain.append(files, self.learned)
+            *history = History::default();
+        } else if !self.moves.is_empty() {
+            // This keeps a place that was only guessed.
+            for place in self.earlier_places.iter().rev() {
+                history.add_place(place);
+            }
         }
+        history.add_place(&self.place);
+        history.lacks_loads = false;
+        // A reload has not looked at the other files.
+        let is_settled = self.output.is_confirmed && self.reloads.is_empty();
+        if is_settled || self.output.merge.is_some() && history.gap == Some(Gap::UnknownRows) {
+            history.gap = None;
+        }
+
+        if self.overwrites {
+            let files = self.recorded.into_values().collect();
+            return self.chain.replace(files, self.learned);
+        }
+        let mut files = self.former_entries();
+        files.extend(self.recorded.into_values());
+        self.chain.append(files, self.learned)
     }
 
-    fn describe(&mut self, whole: &WholeFile) -> Result<LoadedFile, EngineError> {
+    /// Returns what the ledger keeps of the paths that loaded files have left or lost.
+    fn former_entries(&self) -> Vec<LoadedFile> {
+        let mut files = Vec::new();
+        for (old, new) in &self.moves {
+            if let Some(file) = self.chain.file(old)
+                && !self.recorded.contains_key(old)
+            {
+                files.push(LoadedFile {
+                    moved_to: Some(new.clone()),
+                    ..file.clone()
+                });
+            }
+        }
+        let displaced = self.displaced().into_iter();
+        for file in displaced.filter_map(|path| self.chain.file(path)) {
+            // The table still has its rows, which an overwrite would lose.
+            if file.moved_to.is_none() {
+                files.push(LoadedFile {
+                    path: format!("{}#{}", file.path, file.version),
+                    ..file.clone()
+                });
+            }
+        }
+        files
+    }
+
+    pub(super) fn describe(&mut self, whole: &WholeFile) -> Result<LoadedFile, EngineError> {
         let file = &whole.file;
         let (path, version) = match &file.origin {
             InputOrigin::FileSystem { modified_ns } => {
@@ -433,36 +444,7 @@ fn cut_off_among<'f>(
     Ok(found)
 }
 
-fn name_condition(column: &str, whole: &WholeFile) -> String {
-    format!("{column} = '{}'", whole.file.display.replace('\'', "''"))
-}
-
-/// Lets the condition for a file's old rows match its new ones, if the input spells it otherwise.
-fn for_both_names(old: &str, whole: &WholeFile) -> String {
-    let new = old
-        .split_once(" = '")
-        .map(|(column, _)| name_condition(column, whole));
-    match new.filter(|new| new != old) {
-        Some(new) => format!("{old} or {new}"),
-        None => old.to_owned(),
-    }
-}
-
 fn invalid(whole: &WholeFile, detail: &str) -> EngineError {
     let detail = detail.to_owned();
     whole.error(InputError::Problem(InputProblem::NoTable { detail }))
-}
-
-/// Quotes a text for a shell, as a person would.
-fn shell_word(text: &str) -> String {
-    if text
-        .chars()
-        .all(|letter| letter.is_alphanumeric() || "/._-:=".contains(letter))
-    {
-        text.to_owned()
-    } else if text.contains(['"', '$', '`', '\\', '!']) {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    } else {
-        format!("\"{text}\"")
-    }
 }

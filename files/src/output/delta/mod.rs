@@ -18,7 +18,8 @@
 //! 1. The plan reads the table's columns and its ledgers, takes loaded files out of the input, and
 //!    writes a new ledger. That also keeps what the source's values have been
 //!    (`sql/src/source/remembered.rs`). `sql/src/task/load.rs` stops a load whose types would
-//!    change earlier rows.
+//!    change earlier rows. `recognize.rs` knows a loaded file under another name, and `history.rs`
+//!    follows what other tools have done. Other writes list their files, too (`written.rs`).
 //! 2. Tasks write their files under their final names.
 //! 3. The commit creates the next version of the log. That has a transaction id for the job, and
 //!    one that names the ledger. If the version is taken, it tries the next, unless `conflict.rs`
@@ -40,16 +41,25 @@
 mod checkpoint;
 mod commit;
 mod conflict;
+mod content;
 mod cut_off;
+mod history;
 mod intents;
+mod key;
 mod ledger;
 mod load;
 mod loaded;
+mod names;
 mod places;
+mod recognize;
+mod refusals;
+mod relist;
 mod restore;
+mod selection;
 mod vacuum;
 mod version;
 mod writer;
+mod written;
 
 use std::io;
 use std::sync::Arc;
@@ -58,7 +68,7 @@ use serde::{Deserialize, Serialize};
 use vivat_engine::delta_log::{Entry, Needs, TableFolder};
 use vivat_engine::table_files::RewriteKind;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::ColumnSpelling;
+use vivat_shared::details::{ColumnSpelling, TableKey};
 use vivat_shared::ids::AttemptId;
 use vivat_shared::job::StepSpec;
 use vivat_shared::query::{INPUT, TABLES};
@@ -156,6 +166,8 @@ pub struct DeltaTable {
     store: Arc<dyn TableStore>,
     owner: Owner,
     display: String,
+    /// Its path or URL.
+    place: String,
     gate: Gate,
     if_exists: IfExists,
     /// The job's cluster ends with its command, so nobody can retry the job.
@@ -170,6 +182,8 @@ pub struct DeltaTable {
     pub outdated_round: Option<u32>,
     /// What may have happened to the job before.
     pub past: JobPast,
+    /// The key that the table remembers in the place of a cluster.
+    pub key: Option<TableKey>,
 }
 
 /// Where a table is.
@@ -186,6 +200,10 @@ impl DeltaTable {
         let gate = match &place {
             Place::Directory(directory) => directory.gate.clone(),
             Place::Objects(objects) => objects.gate.clone(),
+        };
+        let location = match &place {
+            Place::Directory(directory) => places::text(&directory.target),
+            Place::Objects(objects) => objects.display.clone(),
         };
         let (owner, display, store): (_, _, Arc<dyn TableStore>) = match place {
             Place::Directory(directory) => (
@@ -208,6 +226,7 @@ impl DeltaTable {
             store,
             owner,
             display,
+            place: location,
             gate,
             if_exists,
             is_embedded: false,
@@ -216,6 +235,7 @@ impl DeltaTable {
             spellings: Vec::new(),
             outdated_round: None,
             past: JobPast::default(),
+            key: None,
         }
     }
 
@@ -233,6 +253,12 @@ impl DeltaTable {
 
     fn merges(&self) -> bool {
         self.output.merge.is_some()
+    }
+
+    /// Returns true if no earlier row stays, so that the ledger begins anew. An overwrite from the
+    /// table's own rows still has those of its files.
+    fn forgets_files(&self) -> bool {
+        self.if_exists == IfExists::Overwrite && (self.reads_only_new() || !self.reads_table)
     }
 
     fn cause(&self, error: &io::Error) -> FailureCause {

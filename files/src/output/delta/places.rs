@@ -27,9 +27,25 @@ pub(super) fn real_place(place: &str) -> Option<String> {
     fs::canonicalize(place).ok().map(|path| text(&path))
 }
 
-/// Returns what a source is known by: its name, and its pattern without wildcards and suffix.
-/// A single file stands for its folder.
-pub(super) fn source_key(name: &str, pattern: &str, is_one_file: bool) -> String {
+/// Returns the place of a table, which need not exist yet.
+pub(super) fn table_place(place: &str) -> String {
+    let path = Path::new(place);
+    let below_real_folder = |folder: &Path| {
+        let real = fs::canonicalize(folder).ok()?;
+        Some(text(&real.join(path.strip_prefix(folder).ok()?)))
+    };
+    real_place(place)
+        .or_else(|| path.ancestors().find_map(below_real_folder))
+        .unwrap_or_else(|| place.to_owned())
+}
+
+/// Returns what a source is known by: its name, and its [`source_place`] without dates.
+pub(super) fn source_key(name: &str, place: &str) -> String {
+    format!("{}={}", name.to_lowercase(), without_dates(place))
+}
+
+/// Returns a pattern without wildcards and suffix. A single file stands for its folder.
+pub(super) fn source_place(pattern: &str, is_one_file: bool) -> String {
     let (folder, glob) = match pattern
         .split('?')
         .next()
@@ -45,11 +61,7 @@ pub(super) fn source_key(name: &str, pattern: &str, is_one_file: bool) -> String
     let words = stem
         .map_or(glob, |(stem, _)| stem)
         .replace(['*', '?', '/'], "");
-    format!(
-        "{}={}",
-        name.to_lowercase(),
-        without_dates(&format!("{folder}/{words}"))
-    )
+    format!("{folder}/{words}")
 }
 
 /// Replaces the numbers that may be parts of a date, because a load may name another day each time.
@@ -112,7 +124,8 @@ mod tests {
 
     #[test]
     fn source_stays_the_same_from_day_to_day_but_not_from_shop_to_shop() {
-        let key = |pattern: &str| source_key("raw", pattern, pattern.ends_with("a.csv"));
+        let key =
+            |pattern: &str| source_key("raw", &source_place(pattern, pattern.ends_with("a.csv")));
         let monday = key("s3://b/shop1/2026-01-05/*.csv");
         assert_eq!(monday, key("s3://b/shop1/2026-01-06/"));
         assert_eq!(monday, key("s3://b/shop1/2026-01-07/a.csv"));

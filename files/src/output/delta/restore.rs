@@ -19,6 +19,7 @@ use vivat_shared::table_output::{Operation, TableOutput};
 
 use super::conflict::Conflict;
 use super::intents::Intent;
+use super::key::own_transactions;
 use super::ledger::{self, Chain, Ledger};
 use super::{CommitEnd, DeltaTable, PENDING_FOLDER};
 use crate::output::faults::point;
@@ -145,7 +146,7 @@ impl Restore<'_> {
             return Err(cause);
         }
 
-        let mut transactions = vec![(table.application(), table.past.next_transaction(commits))];
+        let mut transactions = own_transactions(table, commits);
         if let Some(ledger) = ledger {
             let id = ledger.write(table.store.as_ref()).map_err(failed)?;
             transactions.push((ledger::APPLICATION.to_owned(), id));
@@ -233,16 +234,24 @@ impl Restore<'_> {
         if earlier == last {
             return Ok(None);
         }
-        let Some(wanted) = self.read_chain(earlier)? else {
-            report.lacks_ledger = true;
-            return Ok(None);
+        // A restore is also a way out if the last ledger is lost.
+        let present = self.table.chain_unless_lost(last)?;
+        let is_unused = present
+            .as_ref()
+            .is_some_and(|chain| chain.history.lacks_loads);
+        let wanted = match self.table.chain_unless_lost(earlier)? {
+            Some(wanted) => wanted,
+            // Only a first load would miss it, and that one asks.
+            None if is_unused => Chain::unknown(),
+            None => {
+                report.lacks_ledger = true;
+                return Ok(None);
+            }
         };
 
-        // A restore is also a way out if the last ledger is lost.
-        let present = self.read_chain(last)?;
         report.changes_table |= present.is_none();
-        if let Some(present) = present {
-            for file in present.files() {
+        if !is_unused && let Some(present) = present {
+            for file in present.files().filter(|file| file.moved_to.is_none()) {
                 match wanted.file(&file.path) {
                     None => report.new_inputs += 1,
                     Some(known) if known.has_same_contents(file) => {}
@@ -260,17 +269,6 @@ impl Restore<'_> {
             job: self.table.owner.tag(),
             ..wanted.restore(last)
         }))
-    }
-
-    /// Returns `None` if one of the chain's ledgers is lost.
-    fn read_chain(&self, last: Option<i64>) -> io::Result<Option<Chain>> {
-        let Some(last) = last else {
-            return Ok(Some(Chain::default()));
-        };
-        match Chain::read(self.table.store.as_ref(), last) {
-            Err(error) if ledger::is_lost(&error) => Ok(None),
-            read => read.map(Some),
-        }
     }
 
     /// Checks that the files which come back exist, and that no vacuum is about to delete them.

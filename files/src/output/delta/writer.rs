@@ -3,8 +3,9 @@
 //! A mounted bucket decides from its cache whether a version is taken, and that cache may be
 //! minutes old. Two records stand in for the exclusion that such a place lacks:
 //!
-//! - `_vivat/writer` names the host and the mount. Any other writer needs `--single-writer`, even
-//!   one whose own commits are safe, because the mount could replace them.
+//! - `_vivat/writer` names the host and the mount that have promised `--single-writer`. Any other
+//!   writer needs that flag, even one whose own commits are safe, because the mount could replace
+//!   them.
 //! - `_vivat/commits/VERSION/writer` is a receipt, written after a commit. A mount that finds the
 //!   receipt of a version, but not the version, is stale. Each receipt has a folder of its own,
 //!   because a mount has no cache of a folder that it has never entered.
@@ -44,7 +45,7 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Returns its name if its commits could replace those of others.
-    pub(super) fn unguarded_name(&self) -> Option<&str> {
+    fn unguarded_name(&self) -> Option<&str> {
         (self.exclusion != Exclusion::All).then_some(&self.name)
     }
 }
@@ -115,6 +116,12 @@ impl DeltaTable {
                  rows: write it from there, or add --single-writer if only one job writes it at a \
                  time",
                 shown(other),
+                shown(&writer.name)
+            ))),
+            None if writer.unguarded_name().is_some() => Err(self.protected(&format!(
+                "its mount {} has no hard links, so a commit from another place could overwrite \
+                 this one and lose its rows: name the bucket by its URL, or add --single-writer \
+                 once if only this mount writes the table",
                 shown(&writer.name)
             ))),
             Some(_) | None => Ok(()),
@@ -209,6 +216,19 @@ mod tests {
     }
 
     #[test]
+    fn first_write_through_a_mount_needs_the_promise_of_a_single_writer() {
+        let folder = tempfile::tempdir().unwrap();
+        let (_, mut mounted) = local_and_mounted(folder.path());
+        assert!(refusal(&mounted).contains("add --single-writer once"));
+        assert!(!folder.path().join(WRITER).exists());
+
+        for is_single_writer in [true, false] {
+            mounted.output.is_single_writer = is_single_writer;
+            assert!(mounted.claim(None).is_ok());
+        }
+    }
+
+    #[test]
     fn only_a_single_writer_takes_a_table_over_from_a_mount() {
         let folder = tempfile::tempdir().unwrap();
         let (mut local, mut mounted) = local_and_mounted(folder.path());
@@ -234,6 +254,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (mut local, mut mounted) = local_and_mounted(folder.path());
         let guarded = local.claim(None).unwrap();
+        mounted.output.is_single_writer = true;
         let unguarded = mounted.claim(None).unwrap();
         let cancel = vivat_engine::CancelFlag::default();
         cancel.cancel();
@@ -247,7 +268,6 @@ mod tests {
 
         let record = folder.path().join(WRITER);
         fs::write(&record, "later:/mnt").unwrap();
-        mounted.output.is_single_writer = true;
         assert!(refusal(&mounted).contains("stopped"));
         assert_eq!(fs::read_to_string(record).unwrap(), "later:/mnt");
     }

@@ -120,7 +120,7 @@ pub struct Directory {
     pub(super) owner: Owner,
     pub(super) display: String,
     /// The directory that readers see.
-    target: PathBuf,
+    pub(super) target: PathBuf,
     parent: PathBuf,
     /// What the hidden names beside the target begin with.
     hidden_prefix: String,

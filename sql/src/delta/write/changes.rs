@@ -5,9 +5,8 @@ use std::collections::HashSet;
 use delta_kernel::snapshot::SnapshotRef;
 use delta_kernel::{KernelError, KernelResult};
 use serde_json::Value;
-use vivat_engine::delta_log::{RivalChange, TableFolder};
+use vivat_engine::delta_log::{BreakKind, LedgerBreak, RivalChange, TableFolder};
 use vivat_engine::table_files::{Rewrite, RewriteKind};
-use vivat_shared::details::{StaleLedger, StaleReason};
 
 use super::reach;
 use super::replay::{FileAction, for_each_file, plain_path, read_versions};
@@ -105,12 +104,12 @@ fn may_match(
     Ok(matches)
 }
 
-/// Goes back from the latest version to the one that has named the last ledger of `application`.
-pub(super) fn stale_ledger(
+/// Goes back from `latest` to the version that has named the last ledger of `application`.
+pub(super) fn ledger_break(
     folder: &dyn TableFolder,
     latest: u64,
     application: &str,
-) -> std::io::Result<Option<StaleLedger>> {
+) -> std::io::Result<Option<LedgerBreak>> {
     let mut version = latest + 1;
     while version > latest.saturating_sub(LOOK_BACK_VERSIONS) {
         // Mostly the latest version is a load, so the batches begin small.
@@ -133,25 +132,39 @@ pub(super) fn stale_ledger(
                 .iter()
                 .filter_map(|action| action.txn.as_ref())
                 .any(|txn| txn.app_id == application);
-            let reason = actions
+            let kind = actions
                 .iter()
-                .find_map(|action| stale_reason(&action.commit_info, names_ledger));
-            if reason.is_some() || names_ledger {
-                return Ok(reason.map(|reason| StaleLedger {
-                    reason: reason.into(),
-                    version,
-                }));
+                .find_map(|action| break_kind(&action.commit_info, names_ledger));
+            if kind.is_some() || names_ledger {
+                return Ok(kind.map(|kind| LedgerBreak { version, kind }));
             }
         }
     }
     Ok(None)
 }
 
-fn stale_reason(info: &Value, names_ledger: bool) -> Option<StaleReason> {
-    if info["operation"] == "RESTORE" {
-        return Some(StaleReason::Restored);
+/// Returns the version to which a restore has returned. Writers state it as a text or as a number.
+pub(crate) fn restored_version(info: &Value) -> Option<u64> {
+    if info["operation"] != "RESTORE" {
+        return None;
     }
+    let version = &info["operationParameters"]["version"];
+    version.as_u64().or_else(|| version.as_str()?.parse().ok())
+}
+
+fn break_kind(info: &Value, names_ledger: bool) -> Option<BreakKind> {
+    let operation = info["operation"].as_str()?;
     let parameters = &info["operationParameters"];
-    let overwrites = parameters["mode"] == "Overwrite" && parameters["predicate"].is_null();
-    (names_ledger && overwrites && info[READS_TABLE] == true).then_some(StaleReason::Overwritten)
+    let overwrites = operation.contains("REPLACE TABLE")
+        || parameters["mode"] == "Overwrite" && parameters["predicate"].is_null();
+
+    let engine = info["engineInfo"].as_str().unwrap_or_default();
+    if engine.starts_with("Vivat/") {
+        let is_rewrite = names_ledger && overwrites && info[READS_TABLE] == true;
+        return is_rewrite.then_some(BreakKind::Rewrite);
+    }
+    if operation == "RESTORE" {
+        return Some(BreakKind::Restore(restored_version(info)));
+    }
+    overwrites.then_some(BreakKind::Overwrite)
 }

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use delta_kernel::KernelError;
 use delta_kernel::snapshot::{Snapshot, SnapshotRef};
 use delta_kernel::table_features::TableFeature;
-use vivat_engine::delta_log::{Commit, DeltaLog, Needs, RivalChange, TableFolder};
+use vivat_engine::delta_log::{Commit, DeltaLog, LedgerBreak, Needs, RivalChange, TableFolder};
 use vivat_engine::table_files::{Rewrite, RewriteKind, TableDefinition};
-use vivat_shared::details::StaleLedger;
 
 use super::facts::unindexed_clustering_column;
 use super::schema::from_snapshot;
@@ -155,11 +154,8 @@ impl DeltaLog for Log {
         .map_err(into_io)
     }
 
-    fn stale_ledger(&self, application: &str) -> io::Result<Option<StaleLedger>> {
-        let Some(snapshot) = &self.snapshot else {
-            return Ok(None);
-        };
-        changes::stale_ledger(self.folder.as_ref(), snapshot.version(), application)
+    fn ledger_break(&self, application: &str, version: u64) -> io::Result<Option<LedgerBreak>> {
+        changes::ledger_break(self.folder.as_ref(), version, application)
     }
 
     fn commit(&mut self, commit: &Commit, transactions: &[(String, i64)]) -> io::Result<bool> {

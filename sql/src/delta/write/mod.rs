@@ -12,7 +12,7 @@ mod schema;
 mod storage;
 mod upkeep;
 
-pub(crate) use self::changes::{PRINTED_COLUMNS, READS_TABLE};
+pub(crate) use self::changes::{PRINTED_COLUMNS, READS_TABLE, restored_version};
 pub(crate) use self::facts::{partition_value, statistics};
 pub(crate) use self::log::open;
 pub(crate) use self::reach::reach;

@@ -235,7 +235,7 @@ fn plan_append(world: &mut World, held: &Held, told: &mut Details) {
     let commits = *world.outside.first_plans.entry(job).or_insert(commits);
     told.add(&LoadStart {
         commits,
-        ledger_id: 0,
+        ..LoadStart::default()
     });
 }
 

@@ -4,16 +4,16 @@
 use vivat_engine::{NewFiles, Target, WholeFile};
 use vivat_files::output::delta::Load;
 use vivat_files::output::delta::only_new_inputs;
-use vivat_files::source::above_glob;
+use vivat_files::source::{OwnOutput, above_glob};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{FirstLoad, LoadFiles};
+use vivat_shared::details::LoadFiles;
 use vivat_shared::job::{InputPattern, Visibility, is_url};
-use vivat_shared::query::ONLY_NEW;
+use vivat_shared::query::{ONLY_NEW, QUERY};
 use vivat_shared::table_output::{Operation, TableOutput};
 
 use crate::attempt::opener::Opener;
 use crate::attempt::{Attempt, Fault};
-use crate::inputs::delta::list_delta_log;
+use crate::inputs::delta::{is_delta_log, list_delta_log};
 use crate::inputs::listing::{LeftOut, Listed, sample_file};
 use crate::outputs::delta::{invalid_parameter, table_place};
 
@@ -28,8 +28,55 @@ pub(super) fn first_target(attempt: &Attempt<'_>) -> Target {
     }
 }
 
-/// Takes the files that earlier loads have read out of the inputs that `--only-new` names.
-pub(super) fn keep_new_files(
+/// Tells the table's ledger of the inputs. A load takes the loaded files out of them.
+pub(super) fn choose_files(
+    attempt: &Attempt<'_>,
+    load: &mut Load,
+    inputs: &mut [Listed],
+) -> Result<(), Fault> {
+    if load.is_committed {
+        return Ok(());
+    }
+    let output = TableOutput::from_step(attempt.step).unwrap_or_default();
+    let query = attempt.step.parameters.get(QUERY);
+    load.files.set_query(query.map_or("", String::as_str));
+    if output.only_new.is_some() {
+        return keep_new_files(attempt, load, inputs);
+    }
+    // The last of several steps has not listed the job's own inputs.
+    if attempt.spec.steps.len() == 1 && output.operation.is_none() {
+        record_files(attempt, load, inputs);
+    }
+    Ok(())
+}
+
+/// Notes the files of a write without `--only-new`, so that no later load adds them again.
+fn record_files(attempt: &Attempt<'_>, load: &mut Load, inputs: &[Listed]) {
+    let Some((table, _)) = table_place(attempt.step, &attempt.spec.output) else {
+        return;
+    };
+    let own = OwnOutput::new(table, false);
+    let is_own = |pattern: &InputPattern| own.is_named_by(pattern);
+    let (tables, others): (Vec<_>, Vec<_>) =
+        inputs.iter().partition(|input| is_delta_log(&input.files));
+    let reads_other_table = tables
+        .iter()
+        .any(|input| !input.pattern.as_ref().is_some_and(is_own));
+
+    let opener = Opener::new(attempt);
+    let files = others
+        .iter()
+        .flat_map(|input| &input.files)
+        .map(|planned| WholeFile {
+            file: planned.file.clone(),
+            opener: opener.clone(),
+            result: None,
+        });
+    load.files.record_written(files, reads_other_table);
+}
+
+/// Takes the files that earlier jobs have read out of the inputs that `--only-new` names.
+fn keep_new_files(
     attempt: &Attempt<'_>,
     load: &mut Load,
     inputs: &mut [Listed],
@@ -44,8 +91,13 @@ pub(super) fn keep_new_files(
     let opener = Opener::new(attempt);
     let failed = |error| attempt.engine_fault(error);
 
-    let inputs = inputs.iter_mut().zip(only_new);
-    for (input, _) in inputs.filter(|(_, is_only_new)| *is_only_new) {
+    let mut inputs: Vec<&mut Listed> = inputs
+        .iter_mut()
+        .zip(only_new)
+        .filter_map(|(input, is_only_new)| is_only_new.then_some(input))
+        .collect();
+    let mut candidates = Vec::new();
+    for input in &mut inputs {
         let place = input.pattern.as_ref().map_or("", |pattern| &pattern.path);
         // A folder is empty if its files were loaded and moved away, or if its name is wrong.
         if input.files.is_empty() && !load.files.has_loaded_below(above_glob(place)) {
@@ -53,8 +105,7 @@ pub(super) fn keep_new_files(
             return Err(FailureCause::InputNotFound { path }.into());
         }
         let is_one_file = matches!(&input.files[..], [only] if only.file.path == place);
-        load.files
-            .open_source((name, place), is_one_file, &output.reload);
+        load.files.open_source((name, place), is_one_file);
 
         for mut planned in std::mem::take(&mut input.files) {
             if attempt.is_stopped() {
@@ -65,29 +116,30 @@ pub(super) fn keep_new_files(
                 opener: opener.clone(),
                 result: None,
             };
-            if load.files.is_new(&whole).map_err(failed)? {
+            if load.files.is_candidate(&whole).map_err(failed)? {
                 if !is_url(&planned.file.path) {
                     sample_file(attempt, &mut planned.file)?;
                     whole.file.clone_from(&planned.file);
                 }
-                load.files.add(whole).map_err(failed)?;
+                candidates.push(whole);
                 input.files.push(planned);
             }
         }
     }
 
-    attempt.grant.tell_all(&load.files.check_listing()?);
+    let mut are_new = load.files.select(candidates).map_err(failed)?.into_iter();
+    for input in inputs {
+        input.files.retain(|_| are_new.next() == Some(true));
+    }
+
+    let details = load.check_listing();
+    let details = details.map_err(|cause| attempt.unless_stopped(cause))?;
+    attempt.grant.tell_all(&details);
     if let Some(files) = load.target().files {
         attempt.grant.tell(&LoadFiles {
             new: files.new,
             loaded: files.loaded,
         });
-    }
-    if let Some(stale) = &load.stale_ledger {
-        attempt.grant.tell(stale);
-    }
-    if load.is_first_of_old_table() {
-        attempt.grant.tell(&FirstLoad {});
     }
     Ok(())
 }

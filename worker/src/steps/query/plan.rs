@@ -11,7 +11,7 @@ use vivat_shared::details::{Details, StageReads, SurveyOutline};
 use vivat_shared::stage::{PlanWork, StagedPlan};
 use vivat_shared::table_output::TableOutput;
 
-use super::load::{first_target, keep_new_files, list_rewritten_table};
+use super::load::{choose_files, first_target, list_rewritten_table};
 use super::plan_progress::report_progress;
 use super::staged_program;
 use crate::attempt::times::Times;
@@ -128,7 +128,7 @@ fn list_tables(
         && target.files.is_none()
         && let Some(load) = load
     {
-        keep_new_files(attempt, load, &mut listed)?;
+        choose_files(attempt, load, &mut listed)?;
         target = load.target();
         listed.extend(list_rewritten_table(attempt, &target)?);
     }
