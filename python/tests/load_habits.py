@@ -70,6 +70,8 @@ class Contents:
 
     loaded: dict[Delivery, list[Record]]
     others: list[Record]
+    # Another tool has written its rows, so to Vivat they are like the others.
+    foreign: Delivery | None = None
 
     def rows(self) -> list[Record]:
         return sorted([*self.others, *(row for rows in self.loaded.values() for row in rows)])
@@ -200,7 +202,7 @@ class Project:
 
     def check_load(self, named: list[Delivery], flags: list[str]) -> None:
         if "--overwrite" in flags:
-            gone = self.contents.loaded.keys() - named
+            gone = self.contents.loaded.keys() - {*named, self.contents.foreign}
             assert "--yes" in flags or not gone, "the rows of deleted files are lost"
             self.contents = Contents({}, [])
         self.check(self.add(named))
@@ -455,7 +457,7 @@ class Habits:
         if project.versions or not (name := self._pick(lambda _: True)):
             return False
         write_deltalake("lake", arrow_of(project.files[name].rows))
-        project.check(project.add([project.files[name]]))
+        project.check(replace(project.add([project.files[name]]), foreign=project.files[name]))
         return True
 
     def foreign_rewrite(self) -> bool:
