@@ -7,8 +7,9 @@ lake.py year DIR                   2,000 hourly loads into a stand-in for S3, wi
 lake.py rewrite DIR                `delete` and `optimize` over 1 GiB of Parquet, beside deltalake
 lake.py merge DIR                  merges of 1 % and of 30 % into the same, beside deltalake
 lake.py large-merge DIR            ten million changes into 50 million rows, within 1 GiB
+lake.py deleted-keys DIR           merges into a table that remembers ten million deleted keys
 
-`load` and the last three also give the processor time and peak memory of all processes of a side.
+`load` and the last four also give the processor time and peak memory of all processes of a side.
 For the cluster those include masters and client. Memory is sampled, and leaves out mapped files.
 
 With VIVAT_BENCH_TINY=1 the inputs are tiny.
@@ -308,6 +309,33 @@ def large_merge() -> None:
     goals.at_most("peak MiB", used.peak_bytes >> 20, 1024)
 
 
+def deleted_keys() -> None:
+    """Deletes ten million keys on a worker with 1 GiB, and then sends late changes of them."""
+    keys = 10_000_000 // SHRINK
+    shutil.rmtree("lake", ignore_errors=True)
+    flags = [*MERGE[1:], "--newest-by=seq", "--delete-where=op = 'D'"]
+    half = keys // 2
+    with cluster() as of_cluster:
+        for name, (operation, seq, first, end) in {
+            "half of the deletes": ("D", 2, 0, half),
+            "the other half, which rewrites all": ("D", 2, half, keys),
+            "a thousandth more": ("D", 2, keys, keys + keys // 1_000),
+            "ten late changes": ("U", 1, 0, 10),
+            "a late change of each key": ("U", 1, 0, keys),
+            "ten new changes": ("U", 3, 0, 10),
+        }.items():
+            query = f"select n as id, {seq} as seq, '{operation}' as op"
+            query += f" from range({first}, {end}) r(n)"
+            used = usage(partial(vivat, "sql", query, *flags, *of_cluster))
+            sizes = [file.stat().st_size for file in Path("lake/_vivat/deleted").glob("*.keys")]
+            print(
+                f"{name}: {used.seconds:.2f} s, {used.cpu_seconds:.2f} s of CPU; "
+                f"{len(sizes)} files of {sum(sizes) >> 20} MiB"
+            )
+            goals.at_most("peak MiB", used.peak_bytes >> 20, 1024)
+    assert vivat("sql", "select count(*) n from 'lake'") == "n\n10\n", "deleted keys are back"
+
+
 def year() -> None:
     """Loads a file each hour. Each day it deletes a customer, compacts, and vacuums.
 
@@ -377,4 +405,5 @@ if __name__ == "__main__":
             "rewrite": rewrite,
             "merge": merge,
             "large-merge": large_merge,
+            "deleted-keys": deleted_keys,
         }[name]()

@@ -124,7 +124,7 @@ pub struct SqlArgs {
     /// With --overwrite: take the query's columns, types and partitions
     #[arg(long, conflicts_with = "output_format")]
     pub overwrite_schema: bool,
-    /// Go on where a load, `vacuum` or `restore` has stopped to ask
+    /// Go on where a load, merge, `vacuum` or `restore` has stopped to ask
     #[arg(long)]
     pub yes: bool,
     /// Promise that only one job writes the Delta table at a time, where its place cannot ensure it

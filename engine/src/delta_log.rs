@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use vivat_shared::details::ColumnSpelling;
 
+use crate::deleted_keys::KeyChange;
 use crate::delta_restore::LogRestore;
 use crate::delta_upkeep::LogUpkeep;
 use crate::table_files::{FileFacts, Rewrite, RewriteKind, TableDefinition};
@@ -68,6 +69,8 @@ pub struct Commit {
     pub files: Vec<AddedFile>,
     /// The rows in them that the table did not have.
     pub new_rows: u64,
+    /// What a merge has done with the keys that the table remembers as deleted.
+    pub deleted_keys: Option<KeyChange>,
     /// What the files were written for. The table has this definition afterwards.
     pub definition: TableDefinition,
 }

@@ -11,6 +11,8 @@ pub struct Rollback {
     pub actions: String,
     /// The URIs of the added data files, and of their deletion vectors.
     pub needed_uris: Vec<String>,
+    /// The id of the [list of deleted keys](crate::deleted_keys), if that changes.
+    pub deleted_keys: Option<i64>,
     /// The log fills in the versions, files, rows and columns.
     pub report: Restored,
 }

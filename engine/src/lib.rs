@@ -17,6 +17,7 @@ mod compression;
 mod concatenate;
 mod control;
 pub mod cpu;
+pub mod deleted_keys;
 pub mod delta_log;
 pub mod delta_restore;
 pub mod delta_upkeep;

@@ -13,6 +13,7 @@ use vivat_shared::stage::{PlanBasis, ReplanReason, StageSpec};
 
 use crate::control::CancelFlag;
 use crate::control::Progress;
+use crate::deleted_keys::RememberedKeys;
 use crate::error::EngineError;
 use crate::input::{InputOpener, WholeFile, WholeInput};
 use crate::segment::SegmentCompression;
@@ -101,6 +102,8 @@ pub struct Target {
     pub files: Option<NewFiles>,
     /// With `--only-new`: what earlier loads know of that input.
     pub source: Option<LoadSource>,
+    /// With `--newest-by`: the keys that earlier merges have deleted.
+    pub deleted_keys: Option<RememberedKeys>,
 }
 
 /// The input of which a load reads only the new files.

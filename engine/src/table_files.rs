@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use vivat_shared::details::AddedColumn;
 
+use crate::deleted_keys::{KeyChange, KeyFile};
+
 /// The columns of a Delta table. Files fit a table if they were written for an equal definition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableDefinition {
@@ -150,6 +152,10 @@ pub enum Header {
     Table(TableDefinition),
     /// The commit removes these files. No bytes follow.
     Rewrite(Rewrite),
+    /// The bytes of a file with deleted keys follow.
+    KeyFile(KeyFile),
+    /// The commit changes the deleted keys like this. No bytes follow.
+    KeyChange(KeyChange),
     /// The bytes of a file follow.
     File {
         /// Like `day=2026-01-31/`, or empty.

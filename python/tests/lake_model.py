@@ -48,6 +48,8 @@ class Row(NamedTuple):
 class State(NamedTuple):
     rows: tuple[Row, ...] = ()
     loaded: frozenset[str] = frozenset()
+    # The deletes that merges with --newest-by have applied.
+    deleted: tuple[Row, ...] = ()
 
     def plus(self, rows: Iterable[Row]) -> State:
         return self._replace(rows=in_order([*self.rows, *rows]))

@@ -1,13 +1,17 @@
-"""A seeded life of a Delta table that takes merges and restores. SQLite applies the same changes.
+"""Seeded lives of a Delta table that takes merges.
 
-The key is `id` and `city`. SQLite has it as its primary key, so a table with SQLite's rows has
-each key once. `pytest -m slow` runs all kinds of operations for each seed.
+One test has kills and rivals, and SQLite applies the same changes. The other has what people do
+between the runs of one line, which `merge_habits.py` draws.
+
+In the first, the key is `id` and `city`. SQLite has it as its primary key, so a table with SQLite's
+rows has each key once. `pytest -m slow` runs all kinds of operations for each seed.
 """
 
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from contextlib import closing
 from itertools import count, product
 from pathlib import Path
@@ -17,6 +21,8 @@ import pyarrow as pa
 import pytest
 from deltalake import DeltaTable
 from lake_model import CITIES, INTO_LAKE, SEEDS, Lake, Operation, Row, State, in_order, rows_of
+from merge_habits import INGREDIENTS, Fault, Life, draw, shrink
+from seeds import CHOSEN_SEEDS, search_runs
 from slow_cases import slow
 
 IDS = 12
@@ -27,7 +33,7 @@ COLUMNS = "id,city,customer,origin,seq"
 
 
 def merged(state: State, changes: Iterable[Row], *, by_seq: bool = False) -> State:
-    """Applies changes one by one. A delete stays as a row until the end, to hold off older ones."""
+    """Applies changes one by one. A delete stays as a row, to hold off older ones."""
     upsert = (
         "insert into t values (?, ?, ?, ?, ?, ?) on conflict (id, city) do update "
         "set customer = excluded.customer, origin = excluded.origin, seq = excluded.seq"
@@ -35,9 +41,16 @@ def merged(state: State, changes: Iterable[Row], *, by_seq: bool = False) -> Sta
     with closing(sqlite3.connect(":memory:")) as database:
         database.execute(f"create table t({', '.join(Row._fields)}, primary key (id, city))")
         database.executemany("insert into t values (?, ?, ?, ?, ?, ?)", state.rows)
+        if by_seq:
+            database.executemany("insert or ignore into t values (?, ?, ?, ?, ?, ?)", state.deleted)
         database.executemany(f"{upsert} where excluded.seq >= seq" if by_seq else upsert, changes)
-        rows = database.execute("select * from t where origin <> ?", [GONE])
-        return state._replace(rows=in_order(map(Row._make, rows)))
+        rows = [Row._make(row) for row in database.execute("select * from t")]
+
+    deleted = {(row.id, row.city): row for row in state.deleted}
+    if by_seq:
+        deleted |= {(row.id, row.city): row for row in rows if row.origin == GONE}
+    kept = in_order(row for row in rows if row.origin != GONE)
+    return state._replace(rows=kept, deleted=in_order(deleted.values()))
 
 
 class Operations:
@@ -159,3 +172,28 @@ def test_table_has_the_rows_of_sqlite_after_each_merge_and_restore(
     lake.race(operations.load(), "commit-begin", operations.load())
     if not lake.faults:
         pytest.skip("kills and rivals, because the binary has no failpoints")
+
+
+@pytest.mark.parametrize("seeds", search_runs(range(8), range(120)))
+def test_table_has_the_newest_changes_whatever_people_do_between_runs(
+    seeds: Sequence[int], tmp_path: Path
+) -> None:
+    counts: Counter[str] = Counter()
+    faults = []
+    for seed in seeds:
+        shape, steps = draw(seed)
+        try:
+            Life(tmp_path / "life", shape, counts).run(steps)
+        except Fault as fault:
+            # Shrinking takes many lives, so only the first fault gets it.
+            shrunk = steps if faults else shrink(tmp_path / "life", shape, steps)
+            habits = " ".join(step.habit for step in shrunk)
+            faults.append(f"VIVAT_FIRST_SEED={seed} VIVAT_SEEDS=1: {shape}, {habits}: {fault}")
+    print(*(f"{count:6} {name}" for name, count in sorted(counts.items())), sep="\n")
+
+    assert not faults, "\n".join(faults)
+    assert counts["asked"] * 10 <= counts["commands"]
+    if not CHOSEN_SEEDS:
+        assert counts["older than its delete"] > 0
+    if len(seeds) >= 100:
+        assert [name for name in INGREDIENTS if not counts[name]] == []

@@ -34,7 +34,10 @@ pub(super) fn parameters(args: &SqlArgs) -> Vec<(&'static str, String)> {
         (OVERWRITE_SCHEMA, args.overwrite_schema),
         (SINGLE_WRITER, args.single_writer),
         // It may be meant for another statement of the same command.
-        (YES, args.yes && args.only_new.is_some()),
+        (
+            YES,
+            args.yes && (args.only_new.is_some() || !args.newest_by.is_empty()),
+        ),
     ];
     switches
         .into_iter()

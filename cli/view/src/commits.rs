@@ -23,7 +23,7 @@ pub(crate) fn changes(details: &Details) -> Vec<String> {
         if commit.late_keys > 0 {
             let keys = counted(commit.late_keys, "key");
             clauses.push(format!(
-                "left out the changes of {keys}, because the table has newer rows"
+                "left out the changes of {keys}, because the table has newer rows or deletes"
             ));
         }
     }

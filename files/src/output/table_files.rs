@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::io::{self, Write};
 
+use vivat_engine::deleted_keys::{self, KeyChange};
 use vivat_engine::table_files::{FileFacts, Header, Rewrite, TableDefinition};
 use vivat_shared::attempt::OutputIdentity;
 use vivat_shared::cause::FailureCause;
@@ -31,6 +32,7 @@ pub struct TableFiles {
     facts: Vec<Option<FileFacts>>,
     definition: Option<TableDefinition>,
     rewrite: Option<Rewrite>,
+    deleted_keys: Option<KeyChange>,
 }
 
 /// An attempt whose files belong to the result.
@@ -54,6 +56,7 @@ impl TableFiles {
             facts: Vec::new(),
             definition: None,
             rewrite: None,
+            deleted_keys: None,
         }
     }
 
@@ -88,6 +91,7 @@ impl TableFiles {
             }],
             table: self.definition.take(),
             rewrite: self.rewrite.take(),
+            deleted_keys: self.deleted_keys.take(),
             ..Journal::default()
         };
         self.pending.write_journal(&mut journal).map(|()| sums)
@@ -97,6 +101,12 @@ impl TableFiles {
         match header {
             Header::Table(definition) => join_definition(&mut self.definition, definition)?,
             Header::Rewrite(rewrite) => rewrite.add_to(&mut self.rewrite),
+            Header::KeyChange(change) => self.deleted_keys = Some(change),
+            Header::KeyFile(file) => {
+                self.pending.begin(deleted_keys::file_name(file.id))?;
+                self.facts.push(None);
+                self.missing_bytes = file.bytes;
+            }
             Header::File {
                 folder,
                 bytes,
@@ -187,6 +197,7 @@ pub(super) fn join_journals(
             return Err(io::Error::other(format!("{key} is missing or damaged")));
         }
         all.inputs.extend(journal.inputs);
+        all.deleted_keys = all.deleted_keys.or(journal.deleted_keys);
         if let Some(definition) = journal.table {
             join_definition(&mut all.table, definition)?;
         }
@@ -210,6 +221,7 @@ fn join_definition(all: &mut Option<TableDefinition>, own: TableDefinition) -> i
 pub(super) fn check_partitions(journal: &Journal, columns: &[String]) -> Result<(), FailureCause> {
     let folders: HashSet<&str> = journal
         .files()
+        .filter(|file| !file.name.starts_with(deleted_keys::FOLDER))
         .filter_map(|file| Some(file.name.rsplit_once('/')?.0))
         .collect();
     if folders.len() <= PARTITIONS_MAX {

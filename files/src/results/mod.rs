@@ -13,6 +13,7 @@ mod recipe;
 use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
+use vivat_engine::deleted_keys::KeyChange;
 use vivat_engine::table_files::{FileFacts, Rewrite, TableDefinition};
 use vivat_shared::attempt::Counters;
 use vivat_shared::cause::FailureCause;
@@ -217,6 +218,9 @@ pub struct Journal {
     /// The files of that table which they replace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rewrite: Option<Rewrite>,
+    /// What a merge has done with the deleted keys of that table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted_keys: Option<KeyChange>,
 }
 
 impl Journal {

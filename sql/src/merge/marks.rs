@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    AsArray, BooleanArray, BooleanBufferBuilder, RecordBatch, UInt8Array, UInt64Array,
+    AsArray, BinaryArray, BooleanArray, BooleanBufferBuilder, RecordBatch, UInt8Array, UInt64Array,
 };
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, UInt8Type, UInt64Type};
 use datafusion::common::{Result, internal_err};
 use datafusion::execution::SendableRecordBatchStream;
-use futures_util::TryStreamExt;
+use futures_util::stream::{self, LocalBoxStream};
+use futures_util::{StreamExt, TryStreamExt};
 
 use super::RowId;
 
@@ -41,16 +42,42 @@ impl Marks {
             Field::new("source", DataType::UInt64, false),
             Field::new("row", DataType::UInt64, false),
             Field::new("mark", DataType::UInt8, false),
+            Field::new("attachment", DataType::Binary, true),
         ]))
     }
 
     pub(crate) fn encode(&self) -> Result<RecordBatch> {
+        self.encode_with(BinaryArray::new_null(self.0.len()))
+    }
+
+    /// Returns a row that only carries these bytes. It needs a partition without real marks.
+    pub(crate) fn attachment(bytes: &[u8]) -> Result<RecordBatch> {
+        Self(vec![(RowId::default(), Mark::Unwritten)]).encode_with(vec![bytes].into())
+    }
+
+    /// Reads such rows, and returns their bytes.
+    pub(crate) fn attachments(
+        batches: SendableRecordBatchStream,
+    ) -> LocalBoxStream<'static, Result<Vec<u8>>> {
+        let of_batches = batches.map_ok(|batch| {
+            let values = batch.column(3).as_binary::<i32>().iter().flatten();
+            stream::iter(values.map(|bytes| Ok(bytes.to_vec())).collect::<Vec<_>>())
+        });
+        of_batches.try_flatten().boxed_local()
+    }
+
+    fn encode_with(&self, attachments: BinaryArray) -> Result<RecordBatch> {
         let sources = UInt64Array::from_iter_values(self.0.iter().map(|(id, _)| id.source));
         let rows = UInt64Array::from_iter_values(self.0.iter().map(|(id, _)| id.row));
         let marks = UInt8Array::from_iter_values(self.0.iter().map(|(_, mark)| *mark as u8));
         Ok(RecordBatch::try_new(
             Self::schema(),
-            vec![Arc::new(sources), Arc::new(rows), Arc::new(marks)],
+            vec![
+                Arc::new(sources),
+                Arc::new(rows),
+                Arc::new(marks),
+                Arc::new(attachments),
+            ],
         )?)
     }
 }

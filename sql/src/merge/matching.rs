@@ -21,12 +21,15 @@ struct Change {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Effect {
+pub(super) enum Effect {
     /// It is written, and has met no old row so far.
     Add,
     /// It is written in the place of an old row.
     Replace,
+    /// It deletes, and has met no old row so far.
     Delete,
+    /// It deletes an old row.
+    Remove,
     /// The table has a newer row, so all rows of the key stay.
     Late,
 }
@@ -36,7 +39,7 @@ enum Effect {
 pub(crate) struct Matcher<'k> {
     keys: &'k KeyColumns,
     key_converter: RowConverter,
-    order: VersionOrder<'k>,
+    pub(super) order: VersionOrder<'k>,
     changes: HashMap<Box<[u8]>, Change>,
     value_bytes: usize,
 }
@@ -150,11 +153,25 @@ impl<'k> Matcher<'k> {
                     change.effect = Effect::Replace;
                     marks.0.push((id, Mark::Replaced));
                 }
-                Effect::Replace | Effect::Delete => marks.0.push((id, Mark::Removed)),
+                Effect::Delete => {
+                    change.effect = Effect::Remove;
+                    marks.0.push((id, Mark::Removed));
+                }
+                Effect::Replace | Effect::Remove => marks.0.push((id, Mark::Removed)),
                 Effect::Late => {}
             }
         }
         Ok(marks)
+    }
+
+    /// Returns what each of these changes does, or `None` if another change of its key has won.
+    pub(super) fn effects(&self, rows: &KeyRows) -> Result<Vec<Option<Effect>>> {
+        let keys = self.key_converter.convert_columns(rows.key())?;
+        let effects = keys.iter().zip(rows.ids()).map(|(key, id)| {
+            let change = self.changes.get(key.data())?;
+            (change.id == id).then_some(change.effect)
+        });
+        Ok(effects.collect())
     }
 }
 

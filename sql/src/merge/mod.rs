@@ -7,6 +7,7 @@
 //!
 //! This module has the rules. `stages/merge` has the stages that apply them.
 
+mod deleted;
 mod inputs;
 mod keys;
 mod marks;
@@ -26,6 +27,7 @@ use vivat_shared::query::{DELETE_WHERE, MERGE_ON};
 use vivat_shared::shown::{shown, thousands};
 use vivat_shared::table_output::MergeOptions;
 
+pub(crate) use self::deleted::{Candidates, DeletedKeys, Lookup, Summary};
 pub(crate) use self::inputs::{LackingFiles, Suspects};
 use self::keys::MissingValue;
 pub(crate) use self::keys::{KeyColumns, KeyRows, RowId};
@@ -45,6 +47,8 @@ pub(crate) struct Merge {
     pub(crate) old: Option<OldFiles>,
     /// See [`first_lsn`].
     pub(crate) first_lsn: Option<i64>,
+    /// `None` if it neither remembers deletes nor has any to respect.
+    pub(crate) deleted: Option<DeletedKeys>,
     layout: TableLayout,
     delete_where: Option<DeleteWhere>,
 }
@@ -104,6 +108,7 @@ impl Merge {
         }
 
         Ok(Some(Self {
+            deleted: DeletedKeys::plan(&keys, output, plan_inputs),
             keys,
             old: OldFiles::for_merge(script, plan_inputs, join_condition(options))?,
             first_lsn: plan_inputs
@@ -184,6 +189,14 @@ impl Merge {
             "--{flag}: `{name}` is {value} in the row with {row}: correct the input, or {advice}. \
              Nothing was committed"
         ))
+    }
+
+    /// Returns the hashes by which keys are divided among tasks.
+    pub(crate) fn shuffle_hashes(&self, keys: &KeyRows) -> Result<Vec<u64>> {
+        match &self.deleted {
+            Some(deleted) => deleted.shuffle_hashes(keys),
+            None => Ok(keys.hashes()?.into_iter().map(i64::cast_unsigned).collect()),
+        }
     }
 
     /// Returns true if `--delete-where` reads this column.

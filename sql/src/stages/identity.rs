@@ -46,7 +46,7 @@ impl Stages {
                 plan_inputs.tuning.shape(),
                 &self.chooser.explained(),
             ))?,
-            rewritten: hash(&plan_inputs.rewritten)?,
+            rewritten: hash(&(&plan_inputs.rewritten, &plan_inputs.target.deleted_keys))?,
             tables,
         };
         let mut texts = Vec::new();
@@ -92,7 +92,7 @@ struct InputHashes<'p> {
     tables: BTreeMap<&'p str, u64>,
     /// All tables and the tuning, for operators that do not show all that they do.
     whole_plan: u64,
-    /// The version of the table whose files the job rewrites.
+    /// The version of the table whose files the job rewrites, and its deleted keys.
     rewritten: u64,
 }
 

@@ -385,12 +385,12 @@ impl Stages {
             .iter()
             .map(|stage| stage.spec(&self.stages, self.tuning))
             .collect();
+        if let (Some(merge), Some(last)) = (&self.merge, specs.last_mut()) {
+            merge.add_inputs_of_rewrite(&mut last.inputs);
+        }
         let (Some(old), Some(last)) = (self.old_files(), specs.last_mut()) else {
             return specs;
         };
-        if let Some(merge) = &self.merge {
-            merge.add_inputs_of_rewrite(&mut last.inputs);
-        }
         // Each share of the old files needs its task, so masters must not merge them.
         if let tasks @ 2.. = u32::try_from(old.shares.len()).unwrap_or(u32::MAX) {
             last.tasks_max = last.tasks(self.input_bytes).max(tasks);

@@ -166,6 +166,9 @@ impl Task<'_> {
             return self.write_for_next_stage(&local, stage).await;
         }
         if let Some(table) = &self.stages.table {
+            if let Some(merge) = local.merge_task() {
+                merge.write_deleted_keys(self.out.buffered()).await?;
+            }
             self.rewrite(&local, monitor).await?;
             // The old files may need more tasks than the query.
             if given.task >= local.tasks {

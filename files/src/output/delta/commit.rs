@@ -15,6 +15,7 @@ use std::collections::HashSet;
 use std::io;
 
 use serde::Deserialize;
+use vivat_engine::deleted_keys::{self, KeyChange};
 use vivat_engine::delta_log::{self, AddedFile, Commit, DeltaLog, Removes, RivalChange};
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::{Details, DroppedPartitions, LoadStart, RepeatedKey, TableCommit};
@@ -22,6 +23,7 @@ use vivat_shared::query::{PROGRAM, RELOAD};
 use vivat_shared::shown::{shown, thousands};
 
 use super::conflict::Conflict;
+use super::deleted_keys::KeyCommit;
 use super::history;
 use super::key::{has_key, own_transactions};
 use super::ledger::{self, Ledger};
@@ -94,6 +96,11 @@ impl Staged {
             .rewrite()
             .is_some_and(|rewrite| rewrite.removed.is_empty())
             && self.commit.files.is_empty()
+            && !self
+                .commit
+                .deleted_keys
+                .as_ref()
+                .is_some_and(KeyChange::changes_list)
             && match &self.ledger {
                 StagedLedger::None => true,
                 StagedLedger::Written(_, ledger) => ledger.is_of_write,
@@ -171,7 +178,7 @@ impl DeltaTable {
             self.check_is_allowed(log.as_ref(), staged)?;
             // Without values all types are guessed as text, and the table would keep them.
             if version.is_none() && self.reads_only_new() && staged.commit.files.is_empty() {
-                return Ok(Some(CommitEnd::Done(Details::default())));
+                return self.end_without_table(log.as_mut(), staged).map(Some);
             }
 
             // Counting reads the checkpoint, which would make the job lose the next race, too.
@@ -207,6 +214,19 @@ impl DeltaTable {
         Ok(staged
             .changes_nothing()
             .then(|| Details::from_iter([self.summary(&staged.commit, None)])))
+    }
+
+    /// Ends a load that has no row with which to create its table. It may have had deletes.
+    fn end_without_table(
+        &self,
+        log: &mut dyn DeltaLog,
+        staged: &Staged,
+    ) -> Result<CommitEnd, FailureCause> {
+        let has_won = KeyCommit::new(self, &staged.commit).write_early_list(log);
+        if has_won.map_err(|error| self.cause(&error))? {
+            return Ok(CommitEnd::Done(Details::default()));
+        }
+        self.give_up(Conflict::DeletedKeys, staged)
     }
 
     /// Ends a job that an earlier attempt has committed. Unless that one has deleted the journals,
@@ -284,6 +304,7 @@ impl DeltaTable {
                 removes,
                 files,
                 new_rows,
+                deleted_keys: journal.deleted_keys.take(),
                 definition,
             },
             rejected: self.rejected_files(tasks, &journal).map_err(failed)?,
@@ -297,6 +318,8 @@ impl DeltaTable {
         journal
             .files()
             .zip(entries)
+            // The log names no file of deleted keys. If one is missing, that fails below.
+            .filter(|(file, entry)| !file.name.starts_with(deleted_keys::FOLDER) || entry.is_none())
             .map(|(file, entry)| {
                 let entry = entry.filter(|entry| entry.bytes == file.bytes);
                 let (entry, facts) = entry.zip(file.facts.clone()).ok_or_else(|| {
@@ -441,6 +464,9 @@ impl DeltaTable {
             summary.replaced_rows = self.merges().then_some(rewrite.merged.replaced_rows);
             summary.late_keys = rewrite.merged.late_keys;
         }
+        if let Some(change) = &commit.deleted_keys {
+            summary.late_keys += change.late_keys;
+        }
         summary
     }
 
@@ -468,6 +494,8 @@ impl DeltaTable {
             garbage.extend(planned.map(ledger::name));
         }
         transactions.extend(id.map(|id| (ledger::APPLICATION.to_owned(), id)));
+
+        transactions.extend(KeyCommit::new(self, &staged.commit).transaction(log)?);
 
         self.write_version(log, writer, commits, garbage, |log| {
             log.commit(&staged.commit, &transactions)
@@ -499,7 +527,9 @@ impl DeltaTable {
         let names = journals
             .iter()
             .flat_map(Journal::files)
-            .map(|file| &file.name);
+            .map(|file| &file.name)
+            // An early list may name these, so they stay until a vacuum.
+            .filter(|name| !name.starts_with(deleted_keys::FOLDER));
         Ok(names.filter(|name| !kept.contains(name)).cloned().collect())
     }
 }

@@ -9,6 +9,7 @@
 //! | removes the rows that match | also added rows that may match                      |
 //! | merges                      | also added rows in the range of its keys, or        |
 //! |                             | removed a file whose row was newer than its change  |
+//! | merges with `--newest-by`   | also deleted one of its keys that had no row        |
 //!
 //! The ledger decides on rival loads.
 
@@ -17,6 +18,7 @@ use std::io;
 use vivat_engine::delta_log::{Commit, DeltaLog, Removes, RivalChange};
 use vivat_engine::table_files::TableDefinition;
 
+use super::deleted_keys::KeyCommit;
 use super::{DeltaTable, IfExists};
 
 /// Why a commit must not be written.
@@ -28,6 +30,7 @@ pub(super) enum Conflict {
     Rival(RivalChange),
     Load,
     SourceTypes,
+    DeletedKeys,
 }
 
 impl Conflict {
@@ -45,6 +48,7 @@ impl Conflict {
             }
             Self::Load => "another load has written it",
             Self::SourceTypes => "another load has written it, and found other types in the source",
+            Self::DeletedKeys => "another writer has changed its deleted keys",
         }
     }
 
@@ -61,6 +65,18 @@ impl Conflict {
 impl DeltaTable {
     /// Returns `None` if the commit may be the version after the one that `log` has read.
     pub(super) fn find_conflict(
+        &self,
+        log: &dyn DeltaLog,
+        commit: &Commit,
+    ) -> io::Result<Option<Conflict>> {
+        if let Some(conflict) = self.find_conflict_over_rows(log, commit)? {
+            return Ok(Some(conflict));
+        }
+        let has_conflict = KeyCommit::new(self, commit).has_conflict(log)?;
+        Ok(has_conflict.then_some(Conflict::DeletedKeys))
+    }
+
+    fn find_conflict_over_rows(
         &self,
         log: &dyn DeltaLog,
         commit: &Commit,

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use vivat_engine::deleted_keys::SeenList;
 use vivat_engine::delta_log::{self, DeltaLog, TableFolder};
 use vivat_engine::{NewFiles, Target};
 use vivat_shared::cause::FailureCause;
@@ -13,7 +14,7 @@ use super::history::Gap;
 use super::key::has_key;
 use super::ledger::Ledger;
 use super::loaded::LoadedFiles;
-use super::{DeltaTable, FirstPlan, IfExists, MARKER};
+use super::{DeltaTable, FirstPlan, IfExists, MARKER, deleted_keys};
 use crate::output::faults::point;
 
 /// How often later loads may delete the ledgers that a plan is reading.
@@ -182,6 +183,15 @@ impl Load {
             source: self.files.source(),
             ..self.target.clone()
         }
+    }
+
+    /// Reads which keys the table remembers as deleted, if the job has versions to compare.
+    pub fn deleted_keys(&self) -> Result<Option<SeenList>, FailureCause> {
+        let is_idle = self.target().files.is_some_and(|files| files.new == 0);
+        if is_idle || !self.table.has_newest_by() {
+            return Ok(None);
+        }
+        deleted_keys::read_newest(&self.table).map(Some)
     }
 
     /// Writes down what the commit depends on. The commit gets the result, and with `None` it has

@@ -5,6 +5,7 @@
 //! _delta_log/                     each commit creates the next version, unless that is taken
 //! _vivat/marker                   says that the folder is a table, also before its first commit
 //! _vivat/loads/ID.json            the ledgers: which inputs were loaded
+//! _vivat/deleted/                 the keys that merges have deleted, as hashes
 //! _vivat/writer, _vivat/commits/  who writes it, where commits cannot exclude each other
 //! _vivat/_pending/TAG.*           what a job's plan has seen, and the journals of its attempts
 //! ```
@@ -43,6 +44,7 @@ mod commit;
 mod conflict;
 mod content;
 mod cut_off;
+mod deleted_keys;
 mod history;
 mod intents;
 mod key;
@@ -259,6 +261,11 @@ impl DeltaTable {
     /// table's own rows still has those of its files.
     fn forgets_files(&self) -> bool {
         self.if_exists == IfExists::Overwrite && (self.reads_only_new() || !self.reads_table)
+    }
+
+    fn has_newest_by(&self) -> bool {
+        let merge = self.output.merge.as_ref();
+        merge.is_some_and(|merge| merge.newest_by.is_some())
     }
 
     fn cause(&self, error: &io::Error) -> FailureCause {

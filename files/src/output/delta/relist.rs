@@ -34,6 +34,7 @@ pub(super) fn commit_ledger(
             removes: Removes::Nothing,
             files: Vec::new(),
             new_rows: 0,
+            deleted_keys: None,
             definition,
         };
         let mut transactions = own_transactions(table, planned.commits);

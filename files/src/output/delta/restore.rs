@@ -21,7 +21,7 @@ use super::conflict::Conflict;
 use super::intents::Intent;
 use super::key::own_transactions;
 use super::ledger::{self, Chain, Ledger};
-use super::{CommitEnd, DeltaTable, PENDING_FOLDER};
+use super::{CommitEnd, DeltaTable, PENDING_FOLDER, deleted_keys};
 use crate::output::faults::point;
 
 /// What a `restore` statement asks for.
@@ -151,6 +151,9 @@ impl Restore<'_> {
             let id = ledger.write(table.store.as_ref()).map_err(failed)?;
             transactions.push((ledger::APPLICATION.to_owned(), id));
         }
+        if let Some(id) = rollback.deleted_keys {
+            transactions.push((deleted_keys::APPLICATION.to_owned(), id));
+        }
         table
             .write_version(log, &writer, commits, Vec::new(), |log| {
                 log.commit_rollback(rollback, &transactions)
@@ -206,6 +209,14 @@ impl Restore<'_> {
                 "the list of the files that version {version} had loaded is lost, to a vacuum or \
                  to a load of an earlier release: add --yes to restore only rows and columns, so \
                  that later files still count as loaded"
+            )));
+        }
+        let has_keys = deleted_keys::restore(table, log, &mut rollback).map_err(failed)?;
+        if !has_keys && !table.output.is_confirmed {
+            self.check_files(&rollback)?;
+            return Err(table.protected(&format!(
+                "a vacuum or somebody else has removed the deleted keys that version {version} \
+                 remembered: add --yes to restore it with those of the newest version"
             )));
         }
         Ok((rollback, ledger))

@@ -185,6 +185,7 @@ impl Step<'_> {
         Ok(Rollback {
             actions,
             needed_uris,
+            deleted_keys: None,
             report,
         })
     }

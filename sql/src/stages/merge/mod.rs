@@ -11,6 +11,7 @@
 //! The tasks of the last stage also rewrite the files that have marks. A mark knows a change by its
 //! number in the query's output. That holds because all stages read the same output (S23).
 
+mod deleted;
 mod run;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use datafusion::common::{Result, plan_err};
 use vivat_shared::limits::STAGES_MAX;
 use vivat_shared::stage::StageInput;
 
+use self::deleted::Attached;
 pub(crate) use self::run::MergeTask;
 use super::{Division, Node, Role, Stage};
 use crate::leaf::no_rows;
@@ -54,6 +56,8 @@ pub(crate) struct MergeStages {
     old_keys: Option<u32>,
     /// Its output has a partition for each of `change_tasks`, and then one for each share of files.
     marks: u32,
+    /// The first of the partitions after those, which have no marks.
+    attached_partition: usize,
     change_tasks: usize,
     key_partitions: usize,
 }
@@ -105,7 +109,7 @@ impl MergeStages {
                 .chain(old_keys)
                 .map(Role::Partitions)
                 .collect(),
-            Division::Chosen(change_tasks + file_tasks),
+            Division::Chosen(change_tasks + file_tasks + Attached::COUNT),
         );
         push(
             (Phase::NewRows, change_tasks),
@@ -119,12 +123,13 @@ impl MergeStages {
             change_keys,
             old_keys,
             marks,
+            attached_partition: change_tasks + file_tasks,
             change_tasks,
             key_partitions,
         })
     }
 
-    /// Adds what the last stage needs to rewrite files, and to tell the commit the keys' range.
+    /// Adds what the last stage needs to rewrite files and deleted keys, and for the keys' range.
     pub(super) fn add_inputs_of_rewrite(&self, inputs: &mut Vec<StageInput>) {
         for stage in [self.change_keys, self.marks] {
             if inputs.iter().all(|input| input.stage != stage) {

@@ -12,11 +12,13 @@ use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::logical_expr::Expr;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
-use xxhash_rust::xxh3::xxh3_64;
 
+use super::deleted::{self, Attached};
 use super::{MergeStages, Phase};
 use crate::leaf::{no_rows, resumed};
-use crate::merge::{KeyRange, KeyRows, Mark, MarkedRows, Marks, Matcher, RowId};
+use crate::merge::{
+    Candidates, KeyRange, KeyRows, Lookup, Mark, MarkedRows, Marks, Matcher, RowId,
+};
 use crate::plan::session::session;
 use crate::removal::{OldFiles, SCANS_AT_ONCE, Work};
 use crate::stages::exchange::{Index, Reading, Writer, partition_of, whole};
@@ -46,8 +48,8 @@ pub(crate) struct MergeTask<'t> {
 struct KeyGroup {
     partitions: Range<usize>,
     /// Keys that do not fit into memory are read `passes` times, for a part of them each time.
-    pass: u64,
-    passes: u64,
+    pass: usize,
+    passes: usize,
 }
 
 impl<'t> MergeTask<'t> {
@@ -232,10 +234,12 @@ impl<'t> MergeTask<'t> {
     }
 
     fn write_keys(&self, keys: KeyRows, writer: &mut Writer<impl Write>) -> Result<u64> {
-        let partitions: Vec<usize> = keys
-            .hashes()?
+        let partitions: Vec<usize> = self
+            .stages
+            .merge
+            .shuffle_hashes(&keys)?
             .into_iter()
-            .map(|hash| partition_of(hash.cast_unsigned(), self.stages.key_partitions))
+            .map(|hash| partition_of(hash, self.stages.key_partitions))
             .collect();
         writer.write_into(keys.batch, &partitions)?;
         Ok(partitions.len() as u64)
@@ -251,6 +255,9 @@ impl<'t> MergeTask<'t> {
         };
         let first_lsn = self.first_lsn().await?;
         let mut out = MarkWriter::new(stages, writer);
+        let deleted_keys = stages.merge.deleted.as_ref();
+        let mut lookup =
+            deleted_keys.map(|deleted| Lookup::new(deleted, &stages.merge.keys, &local.access));
 
         for group in self.groups(&change_keys, own) {
             // The name tells the monitor what needs the memory.
@@ -274,6 +281,13 @@ impl<'t> MergeTask<'t> {
             while let Some(keys) = old.try_next().await? {
                 out.write(&matcher.remove_old(&keys)?)?;
             }
+            if let Some(lookup) = &mut lookup {
+                let changes = self.read_group(&change_keys, &group)?;
+                deleted::look_up(lookup, &matcher, changes, &mut out).await?;
+            }
+        }
+        if let Some(lookup) = &lookup {
+            deleted::finish(lookup, &mut out)?;
         }
         Ok(out.rows)
     }
@@ -287,17 +301,22 @@ impl<'t> MergeTask<'t> {
         };
         let bytes_max = (self.local.memory_bytes as u64 / divisor).max(1);
 
+        let mut entry_bytes = Matcher::ENTRY_BYTES;
+        if self.stages.merge.deleted.is_some() {
+            entry_bytes += Candidates::ENTRY_BYTES;
+        }
+
         let mut groups = Vec::new();
         let mut start = own.start;
         let mut bytes = 0;
         for partition in own.clone() {
             for run in change_keys.iter().flat_map(|index| index.runs(partition)) {
-                bytes += run.rows * Matcher::ENTRY_BYTES as u64;
+                bytes += run.rows * entry_bytes as u64;
                 bytes += (run.bytes.end - run.bytes.start) * UNPACKING_FACTOR;
             }
             let end = partition + 1;
             if bytes >= GROUP_BYTES || end == own.end {
-                let passes = bytes.div_ceil(bytes_max);
+                let passes = usize::try_from(bytes.div_ceil(bytes_max)).unwrap_or(usize::MAX);
                 groups.extend((0..passes).map(|pass| KeyGroup {
                     partitions: start..end,
                     pass,
@@ -315,19 +334,24 @@ impl<'t> MergeTask<'t> {
         indexes: &[Index],
         group: &KeyGroup,
     ) -> Result<BoxStream<'t, Result<KeyRows>>> {
-        let keys = &self.stages.merge.keys;
+        let stages = self.stages;
+        let keys = &stages.merge.keys;
         let KeyGroup { pass, passes, .. } = *group;
+        let Range { start, end } = group.partitions;
         let batches = self.read(runs_of(indexes, &group.partitions), keys.schema.clone())?;
         let rows = batches.map(move |batch| {
             let rows = keys.decode(batch?);
             if passes == 1 {
                 return Ok(rows);
             }
-            // The hashes in a partition resemble each other, so they are hashed again.
-            let is_in_pass = rows
-                .hashes()?
+            // Each partition is cut into `passes` slices. A pass takes neighbouring ones, so that
+            // keys are matched in the order of their hashes.
+            let is_in_pass = stages
+                .merge
+                .shuffle_hashes(&rows)?
                 .into_iter()
-                .map(|hash| xxh3_64(&hash.to_le_bytes()) % passes == pass)
+                .map(|hash| partition_of(hash, stages.key_partitions * passes))
+                .map(|slice| (slice - start * passes) / (end - start) == pass)
                 .collect();
             rows.filter(is_in_pass)
         });
@@ -350,7 +374,7 @@ impl<'t> MergeTask<'t> {
         .await
     }
 
-    async fn read_partition(
+    pub(super) async fn read_partition(
         &self,
         stage: u32,
         partition: usize,
@@ -371,9 +395,10 @@ impl<'t> MergeTask<'t> {
 }
 
 /// Puts each mark into the partition of the task that has its row.
-struct MarkWriter<'w, W> {
+pub(super) struct MarkWriter<'w, W> {
     writer: &'w mut Writer<W>,
     partitions_of_files: Vec<usize>,
+    attached_partition: usize,
     rows: u64,
 }
 
@@ -391,15 +416,22 @@ impl<'w, W: Write> MarkWriter<'w, W> {
         Self {
             writer,
             partitions_of_files,
+            attached_partition: stages.attached_partition,
             rows: 0,
         }
+    }
+
+    pub(super) fn attach(&mut self, kind: Attached, bytes: &[u8]) -> Result<()> {
+        let partition = self.attached_partition + kind as usize;
+        self.writer
+            .write_into(Marks::attachment(bytes)?, &[partition])
     }
 
     #[expect(
         clippy::cast_possible_truncation,
         reason = "a source is an index in the plan"
     )]
-    fn write(&mut self, marks: &Marks) -> Result<()> {
+    pub(super) fn write(&mut self, marks: &Marks) -> Result<()> {
         let partitions: Vec<usize> = marks
             .0
             .iter()

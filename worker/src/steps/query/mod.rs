@@ -2,6 +2,7 @@
 //!
 //! A survey is a plan and a stage like any other here. Only the program tells them apart.
 
+mod deleted_keys;
 mod load;
 pub(crate) mod plan;
 mod plan_progress;

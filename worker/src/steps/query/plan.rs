@@ -11,6 +11,7 @@ use vivat_shared::details::{Details, StageReads, SurveyOutline};
 use vivat_shared::stage::{PlanWork, StagedPlan};
 use vivat_shared::table_output::TableOutput;
 
+use super::deleted_keys::remembered_keys;
 use super::load::{choose_files, first_target, list_rewritten_table};
 use super::plan_progress::report_progress;
 use super::staged_program;
@@ -130,6 +131,7 @@ fn list_tables(
     {
         choose_files(attempt, load, &mut listed)?;
         target = load.target();
+        target.deleted_keys = remembered_keys(attempt, load)?;
         listed.extend(list_rewritten_table(attempt, &target)?);
     }
     Ok((listed, target))

@@ -8,6 +8,7 @@ use vivat_engine::delta_log::{DeltaLog, Entry};
 
 use super::data_files::{NamedFiles, resolve};
 use crate::output::delta::checkpoint::JOB_AGE_MS_MAX;
+use crate::output::delta::deleted_keys::{NamedLists, list_name};
 use crate::output::delta::intents::Intent;
 use crate::output::delta::writer::{RECEIPT_FOLDER, receipt_name};
 use crate::output::delta::{PENDING_FOLDER, ledger};
@@ -33,6 +34,7 @@ pub(super) struct References {
     pub files: NamedFiles,
     pub kept_ledgers: HashSet<i64>,
     pub earlier_ledgers: HashSet<i64>,
+    pub key_lists: NamedLists,
 }
 
 impl Inventory {
@@ -74,6 +76,9 @@ impl Inventory {
                 let Some(commit) = commit else {
                     continue;
                 };
+                found
+                    .key_lists
+                    .add(&commit.transactions, *version >= first_kept);
                 let ledgers = commit
                     .transactions
                     .iter()
@@ -139,6 +144,7 @@ impl Inventory {
                 return Ok(true);
             };
             named.extend(commit.uris.iter().map(|uri| resolve(uri)));
+            named.extend(NamedLists::id_in(&commit.transactions).map(list_name));
         }
         Ok(files.iter().any(|file| named.contains(file)))
     }

@@ -28,6 +28,7 @@ pub use self::data_files::is_taken_for_leftover;
 use self::inventory::{Inventory, References};
 use self::old_log::OldLog;
 use super::checkpoint::{JOB_AGE_MS_MAX, clock_ms};
+use super::deleted_keys::{KeyGarbage, VacuumedTable};
 use super::intents::Intent;
 use super::ledger::{self, Ledger};
 use super::{DeltaTable, PENDING_FOLDER};
@@ -70,6 +71,7 @@ impl VacuumRequest {
 struct Garbage {
     /// Without its notes, a job that is too old cannot commit the files that go next.
     notes: Vec<String>,
+    deleted_keys: KeyGarbage,
     data: Vec<String>,
     ledgers: Vec<String>,
     /// It goes last, because it tells the next attempt which of the other files have expired.
@@ -99,6 +101,8 @@ impl DeltaTable {
             }
 
             self.delete(garbage.notes).map_err(failed)?;
+            garbage.deleted_keys.write_markers(self).map_err(failed)?;
+            garbage.data.extend(garbage.deleted_keys.names);
             let mut report = garbage.report;
             if !self
                 .delete_unless_restored(&mut inventory, garbage.data, report.oldest_version)
@@ -292,12 +296,21 @@ impl DeltaTable {
         let notes = inventory.notes_before(abandoned_ms);
         let ledgers = self.unneeded_ledgers(inventory, &references, abandoned_ms)?;
         let log = OldLog::find(inventory, retention, oldest_version)?;
+        let deleted_keys = references.key_lists.find_garbage(VacuumedTable {
+            store: self.store.as_ref(),
+            log: inventory.log.as_ref(),
+            listed: &inventory.listed,
+            now_ms: inventory.now_ms,
+            start_ms,
+            oldest_kept: oldest_version,
+        })?;
+        let own_files = notes.len() + ledgers.len() + deleted_keys.names.len();
         let report = Vacuumed {
             dry_run: false,
             files: data.len() as u64,
             bytes: data.iter().map(|file| file.bytes).sum(),
             first_files: first_names(&data),
-            log_files: (notes.len() + ledgers.len()) as u64 + log.as_ref().map_or(0, OldLog::count),
+            log_files: own_files as u64 + log.as_ref().map_or(0, OldLog::count),
             oldest_version,
             restored_version,
             added_version: None,
@@ -307,6 +320,7 @@ impl DeltaTable {
         let data = data.into_iter().map(|file| file.name.clone()).collect();
         Ok(Garbage {
             notes,
+            deleted_keys,
             data,
             ledgers,
             log,
