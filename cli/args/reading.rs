@@ -70,7 +70,6 @@ impl ReadingArgs {
     #[must_use]
     pub fn reading(&self, table: TableFormat) -> Reading {
         Reading {
-            as_is: false,
             table,
             encoding: self.encoding.clone(),
             delimiter: self.delimiter,
@@ -82,8 +81,7 @@ impl ReadingArgs {
             no_header: self.no_header,
             comment: self.comment_lines,
             log_pattern: self.log_pattern.clone(),
-            mentions: None,
-            skips_bad: false,
+            ..Reading::default()
         }
     }
 }

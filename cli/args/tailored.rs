@@ -11,8 +11,8 @@ pub(super) fn for_sql(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "params" | "side_files" | "keep_going" | "reuse" | "keep_others" => flag.hide(true),
         "skipped_max" => flag.hide_short_help(true).help(
-            "Pass over JSON lines that are `null`; a job that removes rows also accepts N short \
-             rows or foreign log lines",
+            "Pass over JSON lines that are `null`, a last record that is cut off, and N foreign \
+             log lines; a job that removes rows also accepts N short rows",
         ),
         "output" => flag.help(
             "Folder, dataset or prefix for the parts of the result; with --output-format, a file",

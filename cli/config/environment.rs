@@ -4,8 +4,13 @@
 //! A flag or command that was renamed keeps its old name as an alias, so its old variable still
 //! works, unless the new variable is set.
 
+use std::any::TypeId;
+use std::path::PathBuf;
+
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Arg, Command};
 
+use crate::config::home::expand_home;
 use crate::config::{keys_of, settable};
 
 /// Returns the grammar with a variable for every flag that has none of its own.
@@ -17,8 +22,17 @@ fn name_where(grammar: Command, is_set: &dyn Fn(&str) -> bool) -> Command {
     name_below(grammar, &["VIVAT".to_owned()], is_set)
 }
 
+/// Lets a path begin with `~`. No shell replaces it after `=`, or in the file of a service.
+fn expanding_home(arg: Arg) -> Arg {
+    if arg.get_value_parser().type_id() != TypeId::of::<PathBuf>() {
+        return arg;
+    }
+    arg.value_parser(PathBufValueParser::new().map(expand_home))
+}
+
 fn name_below(command: Command, prefixes: &[String], is_set: &dyn Fn(&str) -> bool) -> Command {
     let named = command.mut_args(|arg| {
+        let arg = expanding_home(arg);
         if arg.get_env().is_some() {
             return arg;
         }

@@ -7,6 +7,7 @@
 //! Unknown names are refused, with their line.
 
 pub mod environment;
+pub mod home;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -157,7 +157,7 @@ impl SourceFinder {
             return Ok(Kind::Single);
         }
         let of_url = match typed.to_str() {
-            Some(text) if text.starts_with("file://") => {
+            Some(text) if text.starts_with("file://") || text.starts_with("~/") => {
                 Some(Location::parse(text, "source", Path::new("/"))?.path)
             }
             Some(_) | None => None,

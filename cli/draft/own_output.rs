@@ -18,6 +18,11 @@ impl Draft {
         self.settings.overwrite || self.reuses() && !self.masters_know_reuse
     }
 
+    /// Returns how many bad records the job may skip.
+    pub fn skipped_max(&self) -> u64 {
+        self.settings.skipped_max
+    }
+
     /// Returns true if the job may replace a dataset. `--reuse` replaces only a job's result.
     pub fn may_replace(&self, dataset: &DatasetView) -> bool {
         self.settings.overwrite || self.reuses() && dataset.job.is_some()
@@ -26,7 +31,11 @@ impl Draft {
     /// Returns the place where the result will be in the end.
     pub fn own_output(&self) -> OwnOutput {
         let is_each = self.steps.first().is_some_and(query::is_each);
-        own_output(&self.details, self.output.as_ref(), is_each)
+        let own = own_output(&self.details, self.output.as_ref(), is_each);
+        match self.steps.first() {
+            Some(step) => own.read_by(step),
+            None => own,
+        }
     }
 }
 

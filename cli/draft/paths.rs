@@ -2,7 +2,7 @@
 //!
 //! A plain path is a file of the machine where the command is typed, relative to the current
 //! directory. `file:///x` is a path that every worker sees, `vivat://NAME` a dataset, and a URL is
-//! read by the workers.
+//! read by the workers. `~` is the home directory, because no shell sees queries and job files.
 
 use std::borrow::Cow;
 use std::ffi::OsString;
@@ -15,6 +15,7 @@ use vivat_shared::masking::{has_masked_url, is_signed_output};
 use vivat_view::failure::Failure;
 
 use super::{credentials, piped};
+use crate::config::home::below_home;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LocationKind {
@@ -111,10 +112,11 @@ impl Location {
                     .hint("write it to a file first"),
             );
         }
+        let display = with_home(typed, what, directory)?;
         Ok(Self {
             kind: LocationKind::Files,
-            path: tidy(&directory.join(typed), typed)?,
-            display: typed.to_owned(),
+            path: tidy(&directory.join(&display), typed)?,
+            display,
             everyone: false,
         })
     }
@@ -150,6 +152,30 @@ impl Location {
             LocationKind::Url => OutputLocation::Objects { url: self.path },
         }
     }
+}
+
+/// Replaces a leading `~`, as a shell would.
+///
+/// # Errors
+///
+/// Exit 2 if the path exists only in a folder called `~`, where earlier releases have written it. A
+/// table would otherwise begin again in the home directory.
+fn with_home(typed: &str, what: &str, directory: &Path) -> Result<String, Failure> {
+    let Some(rest) = below_home(typed) else {
+        return Ok(typed.to_owned());
+    };
+    let home = std::env::home_dir().filter(|home| home.is_absolute());
+    let Some(home) = home.as_deref().and_then(Path::to_str) else {
+        let message = format!("{what} `{typed}`: the home directory is not known");
+        return Err(Failure::usage(message).hint("set HOME, or write the whole path"));
+    };
+    let expanded = format!("{}/{rest}", home.trim_end_matches('/'));
+    if directory.join(typed).exists() && !Path::new(&expanded).exists() {
+        let message = format!("{what} `{typed}` is in a folder called `~` here, not in your home");
+        let hint = format!("write ./{typed}, or move it to {expanded}");
+        return Err(Failure::usage(message).hint(hint));
+    }
+    Ok(expanded)
 }
 
 /// Returns a URL with the usual name of its scheme: Hadoop has three names for S3.

@@ -9,9 +9,11 @@ use std::io::{self, IsTerminal, Read};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use parking_lot::{Mutex, MutexGuard};
 use tempfile::{NamedTempFile, TempPath};
+use vivat_engine::damage::QUIET_TIME;
 use vivat_view::failure::Failure;
 
 use crate::process::system;
@@ -111,7 +113,9 @@ impl Piped {
         let mut spool = nameless(&directory).map_err(|error| failed(&error))?;
         let locked = lock(spool.file().try_clone().map_err(|error| failed(&error))?);
         let copied = io::copy(input, spool.file());
-        let named = copied.and_then(|_| named(spool, &directory));
+        // The pipe has ended, so its copy must not look like a file that is still being written.
+        let dated = copied.and_then(|_| spool.file().set_modified(SystemTime::now() - QUIET_TIME));
+        let named = dated.and_then(|()| named(spool, &directory));
         let named = named.map_err(|error| failed(&error))?;
         places().push(named.to_path_buf());
         Ok(Self {

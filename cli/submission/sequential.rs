@@ -7,6 +7,8 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use vivat_client::host;
+use vivat_engine::LocalFiles;
+use vivat_engine::damage::check_access_log;
 use vivat_files::output::{Layout, NewResult, Output, Owner, Part, PartWriter};
 use vivat_files::source::OwnOutput;
 use vivat_mapreduce::SideFiles;
@@ -76,14 +78,8 @@ pub fn run(app: &App, draft: &Draft) -> Result<(), Failure> {
     };
     let directory = directory_output(output, owner, Layout::Parts(String::new()))?;
     write_part(&directory, draft.overwrites(), run).inspect_err(|_| directory.abandon())?;
-    let mut remarks = vivat_view::details::overlap_remarks(&own.details());
-    remarks.extend(
-        directory
-            .undeleted()
-            .map(vivat_view::details::undeleted_files),
-    );
-    for remark in remarks {
-        app.note(&remark.text);
+    if let Some(undeleted) = directory.undeleted() {
+        app.note(&vivat_view::details::undeleted_files(undeleted).text);
     }
     app.note(&format!("the result is in {}", output.display));
     Ok(())
@@ -175,13 +171,23 @@ fn oracles(
 /// Returns the job's files, or copies of them, in the form that programs can read.
 fn inputs(draft: &Draft, own: &OwnOutput, copies: &Path) -> Result<Vec<OracleInput>, Failure> {
     let first = draft.steps.first().map(|step| step.parameters.clone());
-    let reading = draft::reading::reading_of(&mut first.unwrap_or_default())?;
+    let mut reading = draft::reading::reading_of(&mut first.unwrap_or_default())?;
+    reading.skipped_max = draft.skipped_max();
+    reading.overwrites = draft.overwrites();
     if draft.format == InputFormat::Csv {
         refuse_history(&draft.inputs, &draft.own_output())?;
     }
-    let files =
-        vivat_files::source::readable(expand(&draft.inputs, own)?, draft.format, &reading, copies);
-    let files = files?;
+    let files = expand(&draft.inputs, own)?;
+    if draft
+        .steps
+        .first()
+        .is_some_and(|step| step.program == "url-count")
+    {
+        for file in &files {
+            check_access_log(file, &LocalFiles, &reading).map_err(|error| error.cause())?;
+        }
+    }
+    let files = vivat_files::source::readable(files, draft.format, &reading, copies)?;
     let input = |(path, display)| OracleInput { path, display };
     let mut inputs: Vec<_> = files.into_iter().map(input).collect();
 

@@ -12,7 +12,7 @@ use vivat_files::source::{OwnOutput, delta};
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
 use vivat_shared::dataset::{BLOCK_BYTES_DEFAULT, REPLICAS_DEFAULT, SCHEME, Shape, is_contained};
-use vivat_shared::details::{Details, UploadedInputs};
+use vivat_shared::details::UploadedInputs;
 use vivat_shared::job::InputFormat;
 use vivat_view::failure::Failure;
 use vivat_view::quantity::ByteSize;
@@ -106,9 +106,7 @@ pub async fn upload(
             draft.inputs.push(place);
             continue;
         }
-        let (loads, details) = loads(places, are_tables, is_each, draft.own_output()).await?;
-        draft.details.merge(&details);
-        for load in loads {
+        for load in loads(places, are_tables, is_each, draft.own_output()).await? {
             let place = put(app, uploads, load, format).await?;
             draft.inputs.push(place);
         }
@@ -235,13 +233,13 @@ impl Load {
 }
 
 /// Lists the files at the places, grouped into few datasets. For `each`, a file's name in its
-/// dataset is the one below which its results go. The details say if inputs and output meet.
+/// dataset is the one below which its results go.
 async fn loads(
     places: &[Location],
     are_tables: bool,
     is_each: bool,
     own: OwnOutput,
-) -> Result<(Vec<Load>, Details), Failure> {
+) -> Result<Vec<Load>, Failure> {
     let host = host::identity();
     let patterns = places.iter().map(|place| place.clone().input(&host));
     let patterns: Vec<_> = patterns.collect();
@@ -263,7 +261,7 @@ async fn loads(
         } else {
             grouped(named.into_iter().map(|(_, file)| file).collect())
         };
-        Ok::<_, FailureCause>((loads, own.details()))
+        Ok::<_, FailureCause>(loads)
     });
     let listed = listing.await;
     let listed = listed.map_err(|_| Failure::failed("listing the input panicked"))?;

@@ -49,10 +49,10 @@ pub use input::{
     Cuts, Description, FileRanges, FileSplit, INSPECTED_BYTES, InputError, InputOpener,
     InputOptions, InputReader, JsonTable, KeptFile, LocalFiles, OVERSHOOT_BYTES, ResultKind,
     RowGroup, Rows, TablePlan, UNKNOWN_ENCODING, UnitedTables, ValueKind, WholeFile, WholeInput,
-    check_log_pattern, columns_of_table, csv_header, csv_header_line, csv_line_of, describe,
-    find_cuts, find_json_columns, folders, header_of_another_file, is_indivisible, is_on_web,
-    json_object, knows_encoding, of_input, plan_table, reads_around_splits, rewritten_offset,
-    table_format_of, table_header, typed, write_as_read, written_row,
+    check_log_pattern, columns_of_table, csv_header, csv_header_line, csv_line_of, damage,
+    describe, find_cuts, find_json_columns, folders, header_of_another_file, is_indivisible,
+    is_on_web, json_object, knows_encoding, of_input, plan_table, reads_around_splits,
+    rewritten_offset, table_format_of, table_header, typed, write_as_read, written_row,
 };
 pub use map::free_spare_memory;
 pub use per_file::{FileProgram, FileTask, Results, TableFacts, TakeBytes, read_stored};

@@ -222,6 +222,25 @@ fn expected(text: &[u8]) -> Option<String> {
     Some(lines)
 }
 
+/// Removes the last record if the engine reports it as cut off. It must then lack a line end, and
+/// its last field must be one that was added.
+fn without_cut_row(reading: &Reading, text: &[u8], lines: String) -> String {
+    let mut parameters = BTreeMap::new();
+    reading.add_to(&mut parameters);
+    let ran = run_skipping(0, (true, "x.csv", text), 1 << 20, parameters);
+    if !ran.is_ok_and(|(_, counters)| counters.contains_key("map.passed.cut-off")) {
+        return lines;
+    }
+    let is_unended = !matches!(text.last(), Some(b'\n' | b'\r'));
+    assert!(
+        is_unended && lines.ends_with(", []]\n"),
+        "{}",
+        text.escape_ascii()
+    );
+    let whole_bytes = lines.trim_end().rfind('\n').map_or(0, |end| end + 1);
+    lines[..whole_bytes].to_owned()
+}
+
 fn check(text: &[u8]) {
     check_as(&Reading::default(), text);
 }
@@ -238,7 +257,7 @@ fn check_keeping_title(text: &[u8]) {
 /// Compares the results for several split sizes. If the csv crate refuses a file, the engine must,
 /// too.
 fn check_as(reading: &Reading, text: &[u8]) {
-    let expected = expected(text);
+    let expected = expected(text).map(|lines| without_cut_row(reading, text, lines));
     for split_bytes in [1, 2, 3, 5, 17, 1 << 20] {
         let found = run_as(reading, "x.csv", text, split_bytes);
         let shown = text.escape_ascii();

@@ -7,6 +7,7 @@ mod common;
 mod compressed;
 mod csv;
 mod csv_splits;
+mod cut_off;
 mod dialect_splits;
 mod logs;
 mod packing;

@@ -150,10 +150,18 @@ def test_wrong_region_is_named(store: DistantStore) -> None:
 @pytest.mark.parametrize(
     "line", [["sql", "from 's3://b/csv'"], ["run", "word-count", "s3://b/csv"]]
 )
-def test_key_that_cannot_be_read_is_counted(store: DistantStore, line: list[str]) -> None:
+def test_key_that_cannot_be_read_fails_the_job(store: DistantStore, line: list[str]) -> None:
     store.delay_seconds = 0
     store.put("csv/a//b.csv", b"n,s\n1,x\n")
-    assert "skipped 1 object" in run(*line).stderr
+    ended = run(*line)
+    assert ended.returncode == 1 and "`csv/a//b.csv` cannot be read" in ended.stderr
+
+
+def test_pattern_fails_only_for_an_unreadable_key_that_it_means(store: DistantStore) -> None:
+    store.delay_seconds = 0
+    store.put("csv//notes.txt", b"x\n")
+    assert run("run", "word-count", "s3://b/csv/**/000*").returncode == 0
+    assert "`csv//notes.txt` cannot be read" in run("run", "word-count", "s3://b/**/n*").stderr
 
 
 def test_result_that_is_half_replaced_is_no_input(store: DistantStore) -> None:

@@ -207,6 +207,8 @@ def test_half_copied_csv_or_log_is_loaded_only_when_it_is_complete() -> None:
     Path("raw/lines.csv").write_text('n,a,b\n4,x,"y\n5"')
     Path("raw/old.csv").write_text("n,b,a\n5,z")
     os.utime("raw/old.csv", (0, 0))
+    says(load(query=query), 1, "raw/old.csv: it is cut off")
+    Path("raw/old.csv").write_text("n,b,a\n5,z\n")
     says(load(query=query), 0, "4 new files")
     assert loaded() == [1, 2, 3, 4, 5]
 

@@ -19,8 +19,7 @@ def test_first_of_two_jobs_skips_the_output_of_the_second(
     (tmp_path / "in/a.txt").write_text("x\n")
     flow = vivat.files(tmp_path / "in").map(lambda line: {"line": line, "n": 1})
     flow.save(tmp_path / "in/out", "jsonl", **options)
-    with pytest.warns(vivat.Remark, match="the output is inside the input"):
-        saved = flow.save(tmp_path / "in/out", "jsonl", overwrite=True, **options)
+    saved = flow.save(tmp_path / "in/out", "jsonl", overwrite=True, **options)
     assert saved.records() == [{"line": "x", "n": 1}]
 
 
@@ -29,8 +28,7 @@ def test_upload_skips_the_output(tmp_path: Path, far_cluster: vivat.Cluster) -> 
     (tmp_path / "in/a.csv").write_text("k,v\na,2\na,3\n")
     query, out = f"select sum(v) v from '{tmp_path}/in'", tmp_path / "in/out"
     far_cluster.write_sql(query, out, "jsonl")
-    with pytest.warns(vivat.Remark, match="the output is inside the input"):
-        assert far_cluster.write_sql(query, out, "jsonl", overwrite=True).records() == [{"v": 5}]
+    assert far_cluster.write_sql(query, out, "jsonl", overwrite=True).records() == [{"v": 5}]
 
 
 def test_kept_results_get_the_schema_of_the_new_ones(tmp_path: Path) -> None:

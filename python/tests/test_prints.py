@@ -45,10 +45,10 @@ def test_logs_left_files_and_misleading_names_get_remarks(cluster: vivat.Cluster
 
     for flow in cluster.items([1]), cluster.files("a.txt"):
         with pytest.warns(vivat.Remark) as warned:
-            saved = flow.map(plot).save("~/rows.tsv", overwrite=True)
+            saved = flow.map(plot).save("rows.tsv", overwrite=True)
         [receipt] = saved.job["receipts"]
         assert "1 line" in receipt["text"] and "vivat job logs job-" in receipt["text"]
         said = " ".join(str(one.message) for one in warned)
         assert "vivat job logs" not in said
-        for words in "plots/1.svg", "called `~`", "has JSON":
+        for words in "plots/1.svg", "has JSON":
             assert words in said

@@ -16,14 +16,12 @@ def remarks(warned: pytest.WarningsRecorder) -> list[warnings.WarningMessage]:
     return [one for one in warned if one.category is vivat.Remark]
 
 
-def test_skipped_file_is_a_warning_at_the_users_line(tmp_path: Path) -> None:
-    (tmp_path / "shots").mkdir()
-    for name in ("a.jpg", "_DSC1.jpg"):
-        (tmp_path / "shots" / name).write_text("x")
-    with pytest.warns(vivat.Remark, match="_DSC1") as warned:
-        assert vivat.blobs(tmp_path / "shots").count() == 1
+def test_remark_is_a_warning_at_the_users_line(tmp_path: Path) -> None:
+    (tmp_path / "a.csv").touch()
+    with pytest.warns(vivat.Remark, match="a.csv") as warned:
+        vivat.sql("select count(*) from t", t=tmp_path / "a.csv")
     assert [(one.message.kind, one.filename) for one in remarks(warned)] == [
-        ("hidden-names", __file__)
+        ("empty-input", __file__)
     ]
 
 

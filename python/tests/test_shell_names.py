@@ -94,15 +94,3 @@ def test_harmless_name_may_be_in_a_string_of_an_interpreter(tmp_path: Path) -> N
     name = "Ann's notes (2).txt"
     said = each(tmp_path, "awk", 'BEGIN { print "{name}" }', name=name)
     assert said.stdout == f"{name}\n", said.stderr
-
-
-def test_advice_for_hidden_names_can_be_pasted_into_a_shell(tmp_path: Path) -> None:
-    folder = tmp_path / "a'$(echo ran)'"
-    folder.mkdir()
-    for name in ("_a", "b"):
-        (folder / name).touch()
-    words = [binary(), "each", folder.name, "--", "true"]
-    said = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True).stderr
-    advice = said.partition("`_`; ")[2].partition(" reads them")[0]
-    pasted = subprocess.check_output(["sh", "-c", f"printf %s {advice}"], text=True)
-    assert pasted == f"{folder.name}/**"

@@ -19,6 +19,7 @@ from vivat._client.command import (
     words_of,
     words_of_parameters,
 )
+from vivat._client.outputs import with_home
 from vivat._client.progress import Progress
 from vivat._client.queries import names_table
 from vivat._client.result_inputs import (
@@ -109,9 +110,10 @@ class Cluster:
     ) -> Result:
         options = with_access(names, options)
         output, progress = options.pop("output", None), options.pop("progress", True)
-        words = ["run", os.fspath(program), *words_of(options), *parameters]
+        program = with_home(program)
+        words = ["run", program, *words_of(options), *parameters]
         keep = None if output else TemporaryDirectory(prefix="vivat-result-")
-        place = str(output) if output else f"{keep and keep.name}/result"
+        place = with_home(output) if output else f"{keep and keep.name}/result"
         with Progress(progress) as show:
 
             def changes(job: Mapping[str, Any]) -> None:
@@ -161,7 +163,7 @@ class Cluster:
         """Submits a job and returns it at once. The same `key` gives the same job."""
         names = _names(inputs)
         flags = words_of({"key": key, **with_access(names, options)})
-        words = ["submit", os.fspath(program), *flags, *words_of_parameters(params or {})]
+        words = ["submit", with_home(program), *flags, *words_of_parameters(params or {})]
         refuse_copies(names)
         return self._submitted(self._command.json(*words, "--", *names))
 
@@ -218,7 +220,7 @@ class Cluster:
         `options` the flags of `vivat sql`: `partition_by=["day"], append=True, only_new="raw"`,
         `replace_where="day = '2026-01-31'"`, or `merge_on=["id"], newest_by="changed"`.
         """
-        place, format = os.fspath(output), options.pop("parts_format", format)
+        place, format = with_home(output), options.pop("parts_format", format)
         suffix = ".delta" if format == "delta" else suffix_of(place, format) or ".parquet"
         for name, table in (tables or {}).items():
             is_only_new = name.lower() == str(options.get("only_new", "")).lower()
@@ -347,7 +349,7 @@ class Cluster:
         """
         if not isinstance(inputs, Flow):
             inputs = self._flow(inputs, {}, None, Plan(source="paths"))
-        return run_each(inputs, function, os.fspath(output), options)
+        return run_each(inputs, function, with_home(output), options)
 
     def _flow(
         self, inputs: Inputs, options: Mapping[str, Any], python: str | None, plan: Plan
@@ -445,9 +447,9 @@ class Cluster:
     def fetch(self, place: str, folder: Name, *, secret: Name | Sequence[Name] = ()) -> None:
         """Copies the files of `vivat://NAME`, or of a prefix of a store, to a new directory."""
         if place.startswith("vivat://"):
-            self._command.json("data", "get", place.removeprefix("vivat://"), os.fspath(folder))
+            self._command.json("data", "get", place.removeprefix("vivat://"), with_home(folder))
         else:
-            copy_objects(self._command, place, os.fspath(folder), {"secret": secret})
+            copy_objects(self._command, place, with_home(folder), {"secret": secret})
 
     def datasets(self) -> list[dict[str, Any]]:
         """Returns descriptions of the datasets."""
@@ -483,7 +485,7 @@ def _format(program: Path) -> str | None:
 def _names(inputs: Any) -> list[str]:
     one = isinstance(inputs, (str, os.PathLike, Result))
     return [
-        place_of(name) if isinstance(name, Result) else os.fspath(name)
+        place_of(name) if isinstance(name, Result) else with_home(name)
         for name in ([inputs] if one else inputs)
     ]
 

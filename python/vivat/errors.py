@@ -78,7 +78,7 @@ class InputsFailed(UserWarning):
 
 
 class Remark(UserWarning):
-    """A job has guessed, skipped or dropped something. `kind` is a word like `hidden-names`."""
+    """A job has guessed, skipped or dropped something. `kind` is a word like `empty-input`."""
 
     def __init__(self, text: str, kind: str = ""):
         super().__init__(text)

@@ -15,6 +15,7 @@ from vivat import batches, groups, mapreduce, shuffles, sinks
 from vivat import plan as planned
 from vivat._client.command import unknown_keyword
 from vivat._client.masking import masked_url
+from vivat._client.outputs import with_home
 from vivat._flows import flow_job, running, saving
 from vivat._flows.staging import Branch
 from vivat._flows.taking import taken
@@ -273,7 +274,7 @@ class Flow(Generic[T]):
         One file takes at most 8 MiB of items, and a retry repeats all of them.
         """
         table = {"partition_by": partition_by, "append": append}
-        return saving.save(self, output, format, columns, table, options)
+        return saving.save(self, with_home(output), format, columns, table, options)
 
     def submit(self, key: str | None = None, **options: Any) -> Job:
         """Starts the job and returns it without waiting. `Job.values()` returns its records.

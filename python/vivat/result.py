@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -98,7 +99,7 @@ class Result:
 
     def save(self, path: str | Path) -> None:
         """Writes one file, which appears whole or not at all. Its suffix chooses the format."""
-        one_file.save(Path(path), self._format(), self._bytes())
+        one_file.save(Path(os.path.expanduser(path)), self._format(), self._bytes())
 
     def _check_name(self, output: str) -> None:
         """Warns if a flow has saved JSON as `.tsv`. That is the text of dicts and lists."""

@@ -158,6 +158,11 @@ pub struct Reading {
     /// Whether the job may skip bad records. Lines that cannot be read are then left out and
     /// counted. This isn't sent with the settings either: it follows from the job's own limit.
     pub skips_bad: bool,
+    /// That limit. It also allows a file that is cut off, and a log with so many foreign lines.
+    pub skipped_max: u64,
+    /// The job may replace a result, so even a growing file must not end within a record. The
+    /// worker adds this to the settings of its tasks. It isn't sent with the job.
+    pub overwrites: bool,
 }
 
 /// An ASCII character that is used as a delimiter, quote, escape or comment marker.
@@ -263,6 +268,8 @@ pub struct ReadingError {
 
 /// The parameter for the format of tables.
 pub const TABLE_OF_STEP: &str = "input.format";
+/// The parameter for [`Reading::overwrites`].
+const OVERWRITES: &str = "input.overwrites";
 
 impl Reading {
     /// Records that the program uses only the columns named in these parameters.
@@ -305,6 +312,8 @@ impl Reading {
             log_pattern,
             mentions: _,
             skips_bad: _,
+            skipped_max: _,
+            overwrites: _,
         } = self;
         [
             ("as-is", as_is),
@@ -331,6 +340,9 @@ impl Reading {
         if self.skips_no_lines {
             parameters.insert(format!("{PREFIX}skip-lines"), "0".to_owned());
         }
+        if self.overwrites {
+            parameters.insert(OVERWRITES.to_owned(), true.to_string());
+        }
         for (name, setting) in self.clone().settings() {
             parameters.extend(setting.text().map(|text| (format!("{PREFIX}{name}"), text)));
         }
@@ -343,7 +355,10 @@ impl Reading {
     ///
     /// Returns an error if a value is invalid, or if this release doesn't know a parameter.
     pub fn take_from(parameters: &mut BTreeMap<String, String>) -> Result<Self, ReadingError> {
-        let mut reading = Self::default();
+        let mut reading = Self {
+            overwrites: parameters.remove(OVERWRITES).is_some(),
+            ..Self::default()
+        };
         for (what, text) in parameters.extract_if(.., |name, _| name.starts_with(PREFIX)) {
             reading.skips_no_lines |= what[PREFIX.len()..] == *"skip-lines" && text == "0";
             let mut settings = reading.settings().into_iter();
@@ -384,6 +399,8 @@ mod tests {
             log_pattern: Some("$time $text".to_owned()),
             mentions: None,
             skips_bad: false,
+            skipped_max: 0,
+            overwrites: false,
         };
         let own = BTreeMap::from([("key".to_owned(), "city".to_owned())]);
         let mut parameters = own.clone();

@@ -88,11 +88,10 @@ fn random_counters(random: &mut StdRng, count: usize) -> String {
 #[test]
 fn no_name_or_number_of_counters_changes_the_exit_code_the_result_or_the_remarks() {
     let cluster = start(&[]);
-    write(cluster.dir(), "in/_hidden", "");
     write(
         cluster.dir(),
         "count.sh",
-        "cat >&2; test $1 != $2 && echo $1",
+        "touch plot.svg; cat >&2; test $1 != $2 && echo $1",
     );
     let jobs = [
         ("each in OUT --stdout {name} -- sh count.sh {name} none", 0),
@@ -138,7 +137,7 @@ fn no_name_or_number_of_counters_changes_the_exit_code_the_result_or_the_remarks
 
     let without_counters = run_all(0, 0);
     assert_eq!(without_counters[1].1, "in/5\n");
-    assert_eq!(without_counters[1].2[0][0]["kind"], "hidden-names");
+    assert_eq!(without_counters[1].2[0][0]["kind"], "left-files");
     for (seed, count) in
         vivat_testkit::seeds::of_simulation(3).zip([12, 100, 600].into_iter().cycle())
     {
@@ -155,14 +154,15 @@ fn remarks_are_the_same_wherever_a_job_is_shown_and_their_sql_can_be_typed() {
         "in/a.csv",
         format!("{column},n\nA,1\nB,2\nC,4\nTotal,7\n"),
     );
-    write(cluster.dir(), "in/_b.csv", "");
+    write(cluster.dir(), "b.csv", "");
 
-    let told = run(&cluster, "sql \"select sum(n) s from 'in'\"", 0);
+    let query = "sql \"select sum(n) s, (select count(*) from 'b.csv') from 'in'\"";
+    let told = run(&cluster, query, 0);
     let job = parse(&run(&cluster, "job show job-1 -o json", 0));
-    let [total, hidden] = remarks(&job)[..] else {
+    let [total, empty] = remarks(&job)[..] else {
         panic!("{job}")
     };
-    assert!(hidden.starts_with("skipped in/_b.csv"), "{hidden}");
+    assert_eq!(empty, "b.csv is empty");
     for shown in [
         describe(&told),
         describe(&run(&cluster, "job wait job-1", 0)),
@@ -173,7 +173,7 @@ fn remarks_are_the_same_wherever_a_job_is_shown_and_their_sql_can_be_typed() {
             .replace("&lt;&gt;", "<>"),
     ] {
         assert_eq!(
-            [total, hidden].map(|text| shown.matches(text).count()),
+            [total, empty].map(|text| shown.matches(text).count()),
             [1, 1],
             "{shown}"
         );

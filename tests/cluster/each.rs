@@ -304,16 +304,13 @@ fn user_hears_what_commands_say_and_leave() {
     let script = "cat; echo careful >&2; touch .cache plot.svg";
     let folder = Folder::new(&[("in/a.txt", "ant\n"), ("tools/say.sh", script)]);
     let pipe = "-- sh -c 'sh tools/say.sh|sort'";
-    let said = describe(&folder.run(
-        &format!("each in --output ~/out --stdout {{name}} {pipe}"),
-        0,
-    ));
-    for words in ["in/a.txt: careful", "files like plot.svg", "called `~`"] {
+    let said = describe(&folder.run(&format!("each in --output out --stdout {{name}} {pipe}"), 0));
+    for words in ["in/a.txt: careful", "files like plot.svg"] {
         assert_eq!(said.matches(words).count(), 1, "{words}: {said}");
     }
     assert!(!said.contains("job logs"), "{said}");
     assert_eq!(
-        results(&folder.dir.path().join("~/out")),
+        results(&folder.dir.path().join("out")),
         json!({"a.txt": "ant\n"})
     );
     assert_eq!(folder.run(&format!("each -q in {pipe}"), 0).stderr, b"");

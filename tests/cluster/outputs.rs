@@ -271,7 +271,7 @@ fn fetched_results_and_datasets_keep_the_same_rules() {
 }
 
 #[test]
-fn job_says_what_an_object_store_hides_or_lacks() {
+fn job_reads_all_objects_and_says_what_a_store_lacks() {
     let Some(moto) = Moto::start() else {
         return;
     };
@@ -283,7 +283,7 @@ fn job_says_what_an_object_store_hides_or_lacks() {
         0,
     ));
     assert!(!said.contains("conditional"), "{said}");
-    folder.refuses("each s3://lake/in -- cat", 0, "skipped 1 object ");
+    assert_eq!(folder.run("each s3://lake/in -- cat", 0).stdout, b"ba");
     folder.refuses(
         "run word-count in --output s3://lake/in/a",
         4,

@@ -12,8 +12,7 @@ use crate::faults::await_true;
 use crate::harness::{describe, vivat};
 
 const SALES: (&str, &str) = ("sales/may.csv", "k,v\na,2\na,3\n");
-const SKIPPED: &str = "the output is inside the input";
-const REPLACED: &str = "has replaced its own inputs";
+const COUNTS_AGAIN: &str = "own earlier result";
 
 fn sum(input: &str) -> String {
     format!("sql \"select k, sum(v) v from '{input}' group by k\"")
@@ -30,7 +29,7 @@ fn second_run_does_not_read_the_result_of_the_first() {
         symlink("sales", folder.dir.path().join("link")).unwrap();
         let line = format!("{} --output {output} {flags} --overwrite", sum(input));
         folder.run(&line, 0);
-        folder.refuses(&line, 0, SKIPPED);
+        folder.run(&line, 0);
         assert_eq!(folder.run(&sum(output), 0).stdout, b"k,v\na,5\n", "{line}");
     }
 }
@@ -41,7 +40,7 @@ fn files_of_a_first_load_that_never_committed_are_not_read() {
     let line = format!("{} --output sales/all --parts-format delta", sum("sales"));
     folder.run(&line, 0);
     fs::remove_dir_all(folder.dir.path().join("sales/all/_delta_log")).unwrap();
-    folder.refuses(&line, 0, SKIPPED);
+    folder.run(&line, 0);
     assert_eq!(folder.run(&sum("sales/all"), 0).stdout, b"k,v\na,5\n");
 }
 
@@ -53,7 +52,7 @@ fn only_the_result_is_skipped_and_only_if_no_input_names_it() {
     folder.run(&line("in"), 0);
     write(dir, "in/out/mine", "bee");
     symlink("out/part-00000", dir.join("in/latest")).unwrap();
-    folder.refuses(&line("in"), 0, "skipped 2 files");
+    folder.run(&line("in"), 0);
     assert_eq!(
         results(&dir.join("in/out"))["part-00000"],
         "ant\t1\nbee\t1\n"
@@ -64,13 +63,15 @@ fn only_the_result_is_skipped_and_only_if_no_input_names_it() {
     folder.refuses(&line("in"), 0, "still in use");
 
     folder.refuses(&line("in/*/part-*"), 3, "only the job's own output");
-    for input in ["in/out", "in/out/part-*", "in/{a.txt,out}", "in/latest"] {
-        folder.refuses(&line(input), 0, REPLACED);
+    for input in ["in/{a.txt,out}", "in/a.txt in/out", "in/latest in/a.txt"] {
+        folder.refuses(&line(input), 1, COUNTS_AGAIN);
     }
-    folder.refuses(
+    for input in ["in/out", "in/out/part-*", "in/latest"] {
+        folder.run(&line(input), 0);
+    }
+    folder.run(
         &format!("each in/out/p* --output in/out --reuse {SHOUT}"),
         0,
-        REPLACED,
     );
     folder.refuses(
         "sql 'select 1' --output y.csv.gz --output-format csv",
@@ -98,8 +99,10 @@ fn prefix_skips_the_result_below_it() {
         )
     };
     folder.run(&line("s3://shop/"), 0);
-    folder.refuses(&line("s3://shop/"), 0, SKIPPED);
-    folder.refuses(&line("s3://shop/all/"), 0, REPLACED);
+    folder.run(&line("s3://shop/"), 0);
+    folder.run(&line("s3://shop/all/"), 0);
+    let both = "run word-count s3://shop/all-days s3://shop/all --output s3://shop/all --overwrite";
+    folder.refuses(both, 1, COUNTS_AGAIN);
     assert_eq!(folder.run(&sum("s3://shop/all"), 0).stdout, b"k,v\na,5\n");
 }
 
@@ -209,7 +212,7 @@ fn reuse_replaces_no_upload_and_overwrite_no_result_that_came_during_a_survey() 
     });
     exits.sort();
     assert_eq!(exits, [Some(0), Some(4)]);
-    assert!(describe(&run(&cluster, &each("vivat://raw"), 0)).contains(REPLACED));
+    run(&cluster, &each("vivat://raw"), 0);
 
     write(
         cluster.dir(),

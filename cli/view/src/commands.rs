@@ -18,18 +18,7 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
 /// Returns the remarks that are known before the job runs.
 pub fn likely_mistakes(details: &Details) -> Vec<Remark> {
     let mut remarks = Vec::new();
-    let MisleadingOutput {
-        name,
-        has_tilde,
-        has_json,
-    } = details.get().unwrap_or_default();
-    if has_tilde {
-        let text = format!(
-            "the output {name} is in a folder called `~` here, not in your home: write $HOME in a \
-             shell, or use os.path.expanduser in Python"
-        );
-        remarks.push(Remark::new("tilde-folder", text));
-    }
+    let MisleadingOutput { name, has_json } = details.get().unwrap_or_default();
     if has_json {
         let text = format!("{name} gets JSON, despite its name: end it with .jsonl, or write csv");
         remarks.push(Remark::new("misnamed-output", text));

@@ -4,16 +4,15 @@
 
 use serde::Serialize;
 use vivat_shared::details::{
-    AbsentColumn, Details, DialectRemark, DroppedCounters, EmptyInput, HiddenNames, HiddenObjects,
-    LoadFiles, NewColumn, NewTable, OutdatedResults, OverruledWorker, ReplacedInputs,
-    RetypedColumn, UncheckedAbsence, UndeletedFiles, UnguardedOutput, WidenedColumn, WrittenFiles,
+    AbsentColumn, DialectRemark, DroppedCounters, EmptyInput, LoadFiles, NewColumn, NewTable,
+    OutdatedResults, OverruledWorker, RetypedColumn, UncheckedAbsence, UndeletedFiles,
+    UnguardedOutput, WidenedColumn, WrittenFiles,
 };
 use vivat_shared::health::HealthCause;
 use vivat_shared::ids::WorkerId;
 use vivat_shared::shown::shown;
 use vivat_shared::view::{JobState, JobView};
 
-use crate::format::quoted;
 use crate::quantity::counted;
 use crate::worker_names::{self, WorkerNames};
 
@@ -63,7 +62,6 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     }
     if job.state == JobState::Succeeded {
         remarks.extend(guessed_types(job));
-        remarks.extend(overlap_remarks(&job.details));
         remarks.extend(result_remarks(job));
         for DialectRemark { text } in job.details.all() {
             remarks.push(Remark::new("dialect", text));
@@ -81,14 +79,7 @@ pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
 }
 
 fn input_remarks(job: &JobView) -> Vec<Remark> {
-    let mut remarks = Vec::from_iter(job.details.all().map(|names| hidden_names(&names)));
-    if let Some(HiddenObjects { count }) = job.details.get() {
-        let objects = counted(count, "object");
-        let text = format!(
-            "skipped {objects} for a `_` at the start of a name, or for `//` or `/./` in it"
-        );
-        remarks.push(Remark::new("hidden-objects", text));
-    }
+    let mut remarks = Vec::new();
     for EmptyInput { input } in job.details.all() {
         remarks.push(Remark::new(
             "empty-input",
@@ -225,36 +216,6 @@ pub fn undeleted_files(
     let files = counted(count, "earlier file");
     let text = format!("cannot delete {files} (`{first}`): {reason}; the next job tries again");
     Remark::new("undeleted-files", text)
-}
-
-/// Says how the inputs and the output of a job that has succeeded overlap.
-pub fn overlap_remarks(details: &Details) -> Vec<Remark> {
-    let mut remarks = Vec::new();
-    if let Some(ReplacedInputs { input }) = details.get() {
-        let text = format!("the job has replaced its own inputs: {input} names its output");
-        remarks.push(Remark::new("replaced-inputs", text));
-    }
-    remarks
-}
-
-/// Says which names a folder leaves out.
-pub fn hidden_names(
-    HiddenNames {
-        folder,
-        first,
-        more,
-    }: &HiddenNames,
-) -> Remark {
-    let more = match more {
-        0 => String::new(),
-        count => format!(" and {count} more"),
-    };
-    let pattern = quoted(&format!("{folder}/**"));
-    let text = format!(
-        "skipped {folder}/{first}{more}: a folder leaves out names that begin with `_`; \
-         {pattern} reads them"
-    );
-    Remark::new("hidden-names", text)
 }
 
 /// Says so if the job lacks some of the user's counters. It is shown with the counters, because

@@ -195,7 +195,9 @@ proptest! {
         lines in prop::collection::vec(nearly_a_line(), 1..8),
         field in prop::sample::select(&["url", "host", "user-agent", "method"][..]),
     ) {
-        let inputs = Inputs::new(&[lines.concat().as_bytes()]);
+        // A log fails its job unless half of its lines are requests.
+        let requests = "::1 - - [d] \"GET /ok HTTP/1.1\" 200 5\n".repeat(2 * lines.len());
+        let inputs = Inputs::new(&[(lines.concat() + &requests).as_bytes()]);
         let parameters = [("field", field), ("bytes", "true")];
         inputs.check("url-count", &parameters, &[1 << 20], &[LARGE]);
     }

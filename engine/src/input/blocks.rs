@@ -6,6 +6,8 @@
 //! one split, whatever the length of the splits. A split that lies entirely within one line is
 //! empty.
 
+use std::ops::Range;
+
 use memchr::{memchr, memrchr};
 use vivat_mapreduce::{Block, CsvScanner, Framing};
 use vivat_shared::attempt::SplitRange;
@@ -235,9 +237,13 @@ impl Blocks<'_, '_> {
         if let Some(report_lines) = &mut self.input.report_lines {
             report_lines.see(&self.buffer[start..self.start]);
         }
+        self.block(start..self.start)
+    }
+
+    fn block(&self, bytes: Range<usize>) -> Block<'_> {
         Block {
-            bytes: &self.buffer[start..self.start],
-            offset: self.input.first_offset + self.read_at - (self.filled - start) as u64,
+            offset: self.input.first_offset + self.read_at - (self.filled - bytes.start) as u64,
+            bytes: &self.buffer[bytes],
             framing: self.framing,
         }
     }
@@ -246,6 +252,13 @@ impl Blocks<'_, '_> {
     /// Returns an error for an incomplete fixed record.
     fn last(&mut self) -> Result<Option<Block<'_>>, EngineError> {
         let left = self.filled - self.start;
+        let rest = self.block(self.start..self.filled);
+        if let Some(last_row) = &self.input.last_row
+            && last_row.is_cut_off(self.input.planned, &rest)?
+        {
+            self.input.half_row = Some(rest.offset);
+            return Ok(None);
+        }
         match self.framing {
             Framing::Whole => Ok(Some(self.hand_out(left))),
             Framing::Lines | Framing::Csv | Framing::Fixed(_) if left == 0 => Ok(None),

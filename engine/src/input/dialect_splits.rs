@@ -165,13 +165,10 @@ impl<'t> Input<'t> {
             rewritten_offset(planned, cut).unwrap_or(0) + bytes.start.saturating_sub(cut + 1);
         let mut report_lines = ReportLines::new(dialect.title_lines());
         report_lines.reaches_end = bytes.end >= planned.bytes;
+        let reader = Box::new(table::rewritten(records, dialect, first_offset));
         Self {
-            reader: Box::new(table::rewritten(records, dialect, first_offset)),
-            planned,
-            mark: 0,
-            is_split: true,
-            first_offset,
             report_lines: Some(report_lines),
+            ..Self::from_split(planned, reader, first_offset)
         }
     }
 }

@@ -31,8 +31,8 @@ pub fn name_of(column: &str, value: Option<&str>) -> String {
     format!("{}={value}", escaped(column))
 }
 
-/// Returns true if readers find a column of this name in the names of folders. They skip folders
-/// that begin with `_`.
+/// Returns true if readers find a column of this name in the names of folders. Hive and Spark skip
+/// folders that begin with `_`.
 #[must_use]
 pub fn is_column(name: &str) -> bool {
     name.starts_with(char::is_alphabetic) && name.chars().all(is_letter)

@@ -123,7 +123,10 @@ impl InputReader for Layer {
     }
 
     fn cut_off(&self) -> Option<u64> {
-        self.bad_lines.as_ref()?.cut_off_at()
+        match &self.other_lines {
+            Some(of_log) => of_log.cut_off_at(),
+            None => self.bad_lines.as_ref()?.cut_off_at(),
+        }
     }
 
     fn check(&mut self) -> Result<(), InputError> {

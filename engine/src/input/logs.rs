@@ -9,8 +9,9 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use memchr::memchr;
 
@@ -20,12 +21,14 @@ use super::reader::{InputError, InputReader};
 use super::rows::{Lines, PIECE_BYTES, end_row, write_cell};
 use crate::error::InputProblem;
 use crate::log::{
-    AccessLog, Columns, Field, Line, LogKind, LogPattern, PatternError, TimeColumn, Times, logfmt,
-    syslog,
+    AccessLog, Columns, Field, Line, LogKind, LogPattern, PatternError, TimeColumn, Times,
+    is_half_line, logfmt, syslog,
 };
 
 /// How many bytes are inspected to find the kind of a log.
 const FRONT_BYTES: usize = 32 * 1024;
+/// The first lines of a split show how many quotes a line of its access log has.
+const COMPARED_LINES: RangeInclusive<u64> = 3..=64;
 const SYSLOG: &[u8] = b"syslog";
 const LOGFMT: &[u8] = b"logfmt";
 
@@ -34,6 +37,8 @@ const LOGFMT: &[u8] = b"logfmt";
 pub(super) struct OtherLines {
     count: AtomicU64,
     first: AtomicU64,
+    /// Where the last line begins, if it is cut off. It is not counted.
+    cut_off: OnceLock<u64>,
 }
 
 impl OtherLines {
@@ -41,6 +46,10 @@ impl OtherLines {
         if self.count.fetch_add(1, Ordering::Relaxed) == 0 {
             self.first.store(offset, Ordering::Relaxed);
         }
+    }
+
+    pub fn cut_off_at(&self) -> Option<u64> {
+        self.cut_off.get().copied()
     }
 
     /// Returns their number, and the offset of the first.
@@ -162,14 +171,9 @@ pub(super) fn as_table(
     pattern: Option<&str>,
     Split { start, header }: Split<'_>,
 ) -> Result<Layer, InputProblem> {
-    let (header, said) = header.split_at(memchr(b'\n', header).unwrap_or(header.len()));
+    let form = Form::new(pattern, Split { start, header })?;
+    let (header, _) = columns_and_form(header);
     let names = header.split(|byte| *byte == b',');
-    let form = match (pattern, said.trim_ascii_start()) {
-        (Some(pattern), _) => Form::Pattern(parsed(pattern)?),
-        (None, SYSLOG) => Form::Syslog,
-        (None, LOGFMT) => Form::Logfmt(names.clone().map(<[u8]>::to_vec).zip(0..).collect()),
-        (None, named) => Form::Access(AccessLog::new(start, named)),
-    };
     let columns = names.map(|name| TimeColumn::from_name(&String::from_utf8_lossy(name)));
     let (below, other) = (Below::new(lines), Arc::new(OtherLines::default()));
     let code = Rows {
@@ -181,12 +185,42 @@ pub(super) fn as_table(
         },
         start,
         other: Arc::clone(&other),
+        compared_lines: 0,
+        quotes_min: usize::MAX,
     };
     let begins = match header {
         [] => Vec::new(),
         header => [header, b"\r"].concat(),
     };
     Ok(Layer::rewritten(below, begins, code, unexpected).with_other_lines(other))
+}
+
+/// Splits the header of a plan into its two lines.
+fn columns_and_form(header: &[u8]) -> (&[u8], &[u8]) {
+    let (columns, form) = header.split_at(memchr(b'\n', header).unwrap_or(header.len()));
+    (columns, form.trim_ascii_start())
+}
+
+/// Tells which lines [`as_table`] would make rows of.
+pub(super) struct LineMatcher {
+    form: Form,
+    /// It has no columns.
+    writer: Writer,
+}
+
+impl LineMatcher {
+    pub(super) fn new(pattern: Option<&str>, header: &[u8]) -> Result<Self, InputProblem> {
+        Ok(Self {
+            form: Form::new(pattern, Split { start: 0, header })?,
+            writer: Writer::default(),
+        })
+    }
+
+    pub(super) fn matches(&mut self, line: &[u8]) -> bool {
+        // A line of logfmt with a new key is an error for its task, but no foreign line.
+        let row = self.form.row(line, &mut self.writer, &mut Vec::new());
+        row.unwrap_or(true)
+    }
 }
 
 enum Form {
@@ -204,6 +238,50 @@ struct Rows {
     /// Where the first line begins in the file.
     start: u64,
     other: Arc<OtherLines>,
+    /// How many of the first lines have matched, and the fewest quotes in one of them.
+    compared_lines: u64,
+    quotes_min: usize,
+}
+
+impl Rows {
+    /// Writes the current line as a row, or notes why it is none.
+    fn write(&mut self, text: &mut Vec<u8>) -> io::Result<()> {
+        let whole = self.lines.line();
+        let line = whole.strip_suffix(b"\n").unwrap_or(whole);
+        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        if line.trim_ascii().is_empty() {
+            return Ok(());
+        }
+
+        let (offset, row_start) = (self.start + self.lines.offset(), text.len());
+        let is_match = self.form.row(line, &mut self.writer, text)?;
+        if line.len() == whole.len() && offset > 0 && self.is_cut_off(line, is_match) {
+            text.truncate(row_start);
+            self.other.cut_off.get_or_init(|| offset);
+        } else if !is_match {
+            self.other.add(offset);
+        } else if self.compared_lines < *COMPARED_LINES.end() {
+            self.compared_lines += 1;
+            self.quotes_min = self.quotes_min.min(count_quotes(line));
+        }
+        Ok(())
+    }
+
+    /// Judges a last line without a line end.
+    fn is_cut_off(&self, line: &[u8], is_match: bool) -> bool {
+        if !is_match {
+            return is_half_line(line, false);
+        }
+        // The start of a line in the Combined Log Format is a line in the Common one.
+        let lacks_fields = COMPARED_LINES.contains(&self.compared_lines)
+            && count_quotes(line) < self.quotes_min
+            && !line.ends_with(b"}");
+        matches!(self.form, Form::Access(_)) && (lacks_fields || is_half_line(line, true))
+    }
+}
+
+fn count_quotes(line: &[u8]) -> usize {
+    memchr::memchr_iter(b'"', line).count()
 }
 
 impl Rewrite for Rows {
@@ -212,12 +290,7 @@ impl Rewrite for Rows {
             if !self.lines.advance()? {
                 return Ok(false);
             }
-            let line = self.lines.line();
-            let line = line.strip_suffix(b"\n").unwrap_or(line);
-            let line = line.strip_suffix(b"\r").unwrap_or(line);
-            if !line.trim_ascii().is_empty() && !self.form.row(line, &mut self.writer, text)? {
-                self.other.add(self.start + self.lines.offset());
-            }
+            self.write(text)?;
             text.push(b'\n');
         }
         Ok(true)
@@ -225,6 +298,20 @@ impl Rewrite for Rows {
 }
 
 impl Form {
+    fn new(
+        pattern: Option<&str>,
+        Split { start, header }: Split<'_>,
+    ) -> Result<Self, InputProblem> {
+        let (columns, said) = columns_and_form(header);
+        let names = columns.split(|byte| *byte == b',');
+        Ok(match (pattern, said) {
+            (Some(pattern), _) => Self::Pattern(parsed(pattern)?),
+            (None, SYSLOG) => Self::Syslog,
+            (None, LOGFMT) => Self::Logfmt(names.map(<[u8]>::to_vec).zip(0..).collect()),
+            (None, named) => Self::Access(AccessLog::new(start, named)),
+        })
+    }
+
     /// Writes a line as a row. Returns false if it does not belong to the log.
     fn row(&mut self, line: &[u8], writer: &mut Writer, text: &mut Vec<u8>) -> io::Result<bool> {
         let written = match self {
@@ -256,6 +343,7 @@ impl Form {
 }
 
 /// Writes rows, and converts their times.
+#[derive(Default)]
 struct Writer {
     columns: Vec<TimeColumn>,
     times: Times,

@@ -7,9 +7,11 @@
 //! Compressed files and other encodings are read from start to end, in one split.
 
 mod blocks;
+mod copy;
 mod csv;
 mod csv_splits;
 mod cuts;
+pub mod damage;
 mod describe;
 mod dialect;
 mod dialect_scanner;
@@ -18,6 +20,7 @@ mod file;
 pub mod folders;
 mod json;
 mod kept_file;
+mod last_row;
 mod layer;
 mod logs;
 mod reader;
@@ -37,10 +40,7 @@ mod unpack;
 mod whole;
 pub mod written_row;
 
-use std::fs::File;
-use std::io::{BufWriter, Write};
 use std::ops::Range;
-use std::path::Path;
 
 use vivat_mapreduce::BYTE_ORDER_MARK;
 use vivat_shared::attempt::{InputFile, InputOrigin, SkippedRecord};
@@ -50,6 +50,7 @@ use vivat_shared::reading::{Layout, Reading, TableFormat};
 use self::csv_splits::Division;
 use self::dialect::Dialect;
 use self::dialect_splits::PlannedDialect;
+use self::last_row::LastRow;
 use self::layer::{Layer, PeekedReader};
 use self::report_lines::ReportLines;
 use self::split_lines::SplitLines;
@@ -59,6 +60,7 @@ use crate::error::{EngineError, InputProblem};
 
 pub use crate::scalar::ValueKind;
 pub use blocks::OVERSHOOT_BYTES;
+pub use copy::write_as_read;
 pub use csv::{CSV_HEADER_BYTES_MAX, csv_header, csv_header_line, header_of_another_file};
 pub(crate) use csv_splits::confirmed_error;
 pub use csv_splits::{CsvStarts, reads_around_splits};
@@ -129,6 +131,10 @@ pub(crate) struct Input<'t> {
     first_offset: u64,
     /// What stands around the table, if the input is a user's CSV.
     pub report_lines: Option<ReportLines>,
+    /// Judges a last row of CSV without a line end.
+    last_row: Option<LastRow<'t>>,
+    /// Where that row begins, if it was left out.
+    half_row: Option<u64>,
 }
 
 /// What stands before the first record or the header.
@@ -206,14 +212,21 @@ impl<'t> Input<'t> {
             Ok(layer)
         };
         let layer = open().map_err(|error| of_input(&planned.display, error))?;
-        Ok(Self {
-            reader: Box::new(layer),
+        Ok(Self::from_split(planned, Box::new(layer), 0))
+    }
+
+    /// Returns the input for a reader that holds only the records of one split.
+    fn from_split(planned: &'t InputFile, reader: Box<dyn InputReader>, first_offset: u64) -> Self {
+        Self {
+            reader,
             planned,
             mark: 0,
             is_split: true,
-            first_offset: 0,
+            first_offset,
             report_lines: None,
-        })
+            last_row: None,
+            half_row: None,
+        }
     }
 
     /// Opens the input for reading from `range` on, with the layers that its first bytes require.
@@ -250,6 +263,8 @@ impl<'t> Input<'t> {
             is_split: false,
             first_offset: 0,
             report_lines: options.report_lines(lead.title),
+            last_row: None,
+            half_row: None,
         })
     }
 
@@ -300,7 +315,7 @@ impl<'t> Input<'t> {
 
     /// Returns where the last record begins, if it was left out because it has no end.
     pub fn cut_off(&self) -> Option<u64> {
-        self.reader.cut_off()
+        self.half_row.or_else(|| self.reader.cut_off())
     }
 
     /// Checks again that the input is the one that was planned.
@@ -345,46 +360,6 @@ pub fn is_indivisible(
     let front = front_bytes(options.format) as u64;
     let input = Input::open(file, opener, options, 0..front)?;
     Ok(input.reader.length().is_none())
-}
-
-/// Writes the converted text of a file to `copy`, if it differs from the file's own bytes. This is
-/// for programs that open files themselves. Returns true if it wrote a copy.
-///
-/// # Errors
-///
-/// The file cannot be read, or the copy cannot be written.
-pub fn write_as_read(
-    file: &InputFile,
-    opener: &dyn InputOpener,
-    options: InputOptions<'_>,
-    copy: &Path,
-) -> Result<bool, EngineError> {
-    let columns = with_columns(file, opener, options, &|| false)?;
-    let file = columns.as_ref().unwrap_or(file);
-    let mut input = Input::open(file, opener, options, 0..file.bytes)?;
-    let given = csv::given_header(file);
-    let length = input.reader.length();
-    if length.is_some() && given.is_none() {
-        return Ok(false);
-    }
-    let failed = |source| EngineError::Output { source };
-    let mut out = BufWriter::new(File::create(copy).map_err(failed)?);
-    if let Some(header) = given {
-        out.write_all(&header).map_err(failed)?;
-        out.write_all(b"\n").map_err(failed)?;
-    }
-    let (mut at, mut buffer) = (0, vec![0; TABLE_FRONT_BYTES]);
-    while length != Some(at) {
-        match input.read_at(&mut buffer, at)? {
-            0 => break,
-            got => {
-                out.write_all(&buffer[..got]).map_err(failed)?;
-                at += got as u64;
-            }
-        }
-    }
-    out.flush().map_err(failed)?;
-    Ok(true)
 }
 
 fn front_bytes(format: InputFormat) -> usize {

@@ -72,10 +72,26 @@ impl ReportLines {
 fn total_label(line: &[u8]) -> Option<(usize, String)> {
     let mut cells = cells(line, b',').enumerate();
     let (position, label) = cells.find(|(_, cell)| !cell.is_empty())?;
+    let is_total = is_total_label(label) && cells.any(|(_, cell)| is_value(cell));
+    is_total.then(|| (position, label.to_owned()))
+}
+
+fn is_total_label(label: &str) -> bool {
     let lower = label.to_lowercase();
-    let is_label = TOTAL_LABELS.contains(&lower.trim_end_matches(':'))
-        || lower.starts_with("total ") && !lower.contains(char::is_numeric);
-    (is_label && cells.any(|(_, cell)| is_value(cell))).then(|| (position, label.to_owned()))
+    TOTAL_LABELS.contains(&lower.trim_end_matches(':'))
+        || lower.starts_with("total ") && !lower.contains(char::is_numeric)
+}
+
+/// Returns true for a total, a comment, a count like `(3 rows)`, or the end mark of DOS.
+pub(super) fn is_footer(line: &[u8]) -> bool {
+    let mut cells = cells(line, b',');
+    let Some(label) = cells.find(|cell| !cell.is_empty()) else {
+        return true;
+    };
+    is_total_label(label)
+        || line.starts_with(b"#") && !line.contains(&b',')
+        || line.starts_with(b"(") && line.ends_with(b")")
+        || line == b"\x1a"
 }
 
 /// Returns the fields of a line, without the quotes and blanks around them.

@@ -296,6 +296,7 @@ impl FileSplit {
             return Ok(Observations::default());
         };
         rows.header(header.names())?;
+        input.watch_last_row(&header, opener, &self.reading);
         let mut blocks = input.blocks(self.split(), InputFormat::Csv, header.end)?;
         let (mut row, mut repeated) = (CsvRow::default(), 0);
         let mut is_record =
@@ -328,6 +329,7 @@ impl FileSplit {
         });
         let passed_over = [
             (PassedOver::NoLogLine, input.other_lines().0),
+            (PassedOver::CutOff, u64::from(input.cut_off().is_some())),
             (PassedOver::ShortRow, row.short_rows()),
             (PassedOver::RepeatedHeader, repeated),
             (PassedOver::NoHeader, u64::from(is_record)),

@@ -32,6 +32,19 @@ pub(crate) use time::TimeColumn;
 pub use time::Times;
 pub use typical::typical_url;
 
+/// Returns true if the last line of a log, which has no line end, is only the start of a record.
+///
+/// A line that does not match must begin like a record, and end unlike JSON: that rules out
+/// the end of a stack trace. One that matches as a request must end within quotes.
+#[must_use]
+pub fn is_half_line(line: &[u8], is_match: bool) -> bool {
+    if !is_match {
+        return matches!(line.first(), Some(b'0'..=b'9' | b'{')) && !line.ends_with(b"}");
+    }
+    let quotes = memchr::memchr_iter(b'"', line).count();
+    !quotes.is_multiple_of(2) && !line.contains(&b'\\') && !line.ends_with(b"\"")
+}
+
 /// The logs that are read without a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LogKind {

@@ -27,7 +27,7 @@ use vivat_shared::limits::{SKIPPED_BYTES_MAX, SKIPPED_RECORDS_MAX};
 use vivat_shared::reading::TableFormat;
 
 use super::report::clipped;
-use super::{InputFacts, context, once, open, take_chunk};
+use super::{InputFacts, context, once, open_known, take_chunk};
 use crate::error::EngineError;
 use crate::input::reported_offset;
 use crate::task::{MapReport, MapTask};
@@ -180,7 +180,7 @@ fn run_on_readable_rows<P: Program>(
         && let Some(header) = known.columns.own()
     {
         let mut row = CsvRow::default();
-        let mut input = open(task, known.reading)?;
+        let mut input = open_known(task, known)?;
         let mut blocks = input.blocks(task.range, task.format, header.end)?;
         while let Some(block) = blocks.next()? {
             task.cancel.check()?;
@@ -217,7 +217,7 @@ fn search<P: Program>(
             mapper.map_err(|source| EngineError::Program { source })
         })
     };
-    let mut input = open(task, known.reading)?;
+    let mut input = open_known(task, known)?;
     let mut mapper = fresh().or_else(|trouble| trouble.end(None))?;
     let header_bytes = known.columns.seen().map_or(0, |header| header.end);
     let mut blocks = input.blocks(task.range, task.format, header_bytes)?;

@@ -26,7 +26,7 @@ use vivat_shared::reading::{Reading, TableFormat};
 
 use crate::error::{EngineError, InputProblem};
 use crate::input::{
-    Input, InputOptions, confirmed_error, csv_header, csv_line_of, lacks, own_and_table,
+    Input, InputOptions, confirmed_error, csv_header, csv_line_of, damage, lacks, own_and_table,
     reported_offset, with_columns,
 };
 use crate::segment::Finished;
@@ -89,6 +89,7 @@ pub(crate) fn run<P: Program>(
 ) -> Result<MapReport, EngineError> {
     let mut reading = reading_of(task)?;
     reading.skips_bad = task.skipped_max > 0;
+    reading.skipped_max = task.skipped_max;
     if P::NAMES_ITS_COLUMNS {
         reading.mention(task.parameters);
     }
@@ -308,6 +309,34 @@ fn open<'t>(task: &MapTask<'t>, reading: &Reading) -> Result<Input<'t>, EngineEr
     Input::open_slice(task.file, task.input, options, split_of(task))
 }
 
+/// Opens the split of a file that may be a table.
+fn open_known<'t>(task: &MapTask<'t>, known: InputFacts<'_>) -> Result<Input<'t>, EngineError> {
+    let mut input = open(task, known.reading)?;
+    if let Some(header) = known.columns.own() {
+        input.watch_last_row(header, task.input, known.reading);
+    }
+    Ok(input)
+}
+
+/// Fails if the reader or the program has left out too many of the split's `records`.
+fn check_damage(
+    task: &MapTask<'_>,
+    context: &MapContext<'_>,
+    reading: &Reading,
+    records: u64,
+) -> Result<(), EngineError> {
+    if context.passed_over(PassedOver::CutOff).count() > 0 {
+        damage::check_cut_off(task.file, reading)?;
+    }
+    let options = InputOptions {
+        format: task.format,
+        reading,
+    };
+    let odd_lines = context.passed_over(PassedOver::NoLogLine).count();
+    let rows = records.saturating_sub(odd_lines);
+    damage::check_odd_lines(task.file, task.input, options, odd_lines, rows)
+}
+
 /// Maps all records of the task's split.
 fn drive<P: Program, G: Gather<P>>(
     place: run::RunContext<'_, P>,
@@ -318,10 +347,13 @@ fn drive<P: Program, G: Gather<P>>(
     mapped: &mut Mapped,
 ) -> Result<(), EngineError> {
     let failed = |source| EngineError::Program { source };
-    let mut input = open(task, known.reading)?;
+    let mut input = open_known(task, known)?;
     let mapper = mapper(place.program, place.context, known.columns, known.reading);
     let mut mapper = mapper.map_err(failed)?;
+    let records_before = mapped.records;
     pass(&mut mapper, place, task, &mut input, watch, gather, mapped)?;
+    let records = mapped.records - records_before;
+    check_damage(task, place.context, known.reading, records)?;
     finish::<P, G, _>(mapper, task, gather)?;
     input.check()?;
     task.cancel.check()
@@ -392,7 +424,10 @@ fn pass<P: Program, G: Gather<P>, M: Mapper<P::Key, P::Value>>(
     }
     let (bad, first_bad) = input.bad_records();
     mapped.skip(task, bad, first_bad);
-    if let Some(offset) = input.cut_off() {
+    // A probe may begin within quotes, and take the rest of a row for a short one.
+    if let Some(offset) = input.cut_off()
+        && probes.is_none()
+    {
         place.context.passed_over(PassedOver::CutOff).add(offset);
         mapped.records += 1;
     }

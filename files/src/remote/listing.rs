@@ -21,23 +21,26 @@ use super::tries::Call;
 /// The largest page that stores return.
 const PAGE_KEYS: usize = 1_000;
 /// Maximum number of bad names to skip in one listing. Each takes about twenty calls.
-const ODD_KEYS_MAX: u64 = 1_000;
+const ODD_KEYS_MAX: usize = 1_000;
 /// Appended to a prefix, this sorts after every name with that prefix.
 const BEHIND: char = char::MAX;
 
 impl Store {
     /// Lists the objects below a prefix, at any depth or directly below it. Stops early once it has
-    /// found more than `most` objects. Also returns how many bad names it has skipped.
+    /// found more than `most` objects. Also returns the bad names that it has skipped.
     pub async fn list(
         &self,
         below: &Path,
         is_deep: bool,
         most: usize,
-    ) -> Result<(Vec<ObjectMeta>, u64), RemoteError> {
+    ) -> Result<(Vec<ObjectMeta>, Vec<String>), RemoteError> {
         match &self.pages {
             // Each page has its own timeout.
             Some(pages) => around_odd_keys(pages, below, None, is_deep, most).await,
-            None if is_deep => Ok((everything(self.objects.as_ref(), below, most).await?, 0)),
+            None if is_deep => Ok((
+                everything(self.objects.as_ref(), below, most).await?,
+                Vec::new(),
+            )),
             None => {
                 let mut listed = soon(self.objects.list_with_delimiter(Some(below))).await?;
                 // In Azure, Hadoop keeps an empty blob with the name of each folder.
@@ -45,7 +48,7 @@ impl Store {
                 listed
                     .objects
                     .retain(|object| object.size > 0 || !folders.contains(&object.location));
-                Ok((listed.objects, 0))
+                Ok((listed.objects, Vec::new()))
             }
         }
     }
@@ -92,7 +95,7 @@ async fn around_odd_keys(
     start: Option<&Path>,
     is_deep: bool,
     most: usize,
-) -> Result<(Vec<ObjectMeta>, u64), RemoteError> {
+) -> Result<(Vec<ObjectMeta>, Vec<String>), RemoteError> {
     let prefix = match below.as_ref() {
         "" => String::new(),
         below => format!("{below}/"),
@@ -103,8 +106,8 @@ async fn around_odd_keys(
         offset: start.map(Path::to_string),
         ..PaginatedListOptions::default()
     };
-    let (mut found, mut odd_keys) = (Vec::new(), 0);
-    while found.len() <= most && odd_keys < ODD_KEYS_MAX {
+    let (mut found, mut odd_keys) = (Vec::new(), Vec::new());
+    while found.len() <= most && odd_keys.len() < ODD_KEYS_MAX {
         let keys = options.max_keys.unwrap_or(PAGE_KEYS);
         match page(pages.as_ref(), &prefix, options.clone()).await? {
             Ok(page) => {
@@ -117,10 +120,10 @@ async fn around_odd_keys(
             }
             Err(_) if keys > 1 => options.max_keys = Some(keys / 2),
             Err(mut odd) => {
-                odd_keys += 1;
+                odd_keys.push(odd.clone());
                 tracing::warn!(key = odd, "an object whose name cannot be read is left out");
                 // It is a folder without a name: skip everything in it.
-                if odd.ends_with('/') {
+                if odd.ends_with('/') && !is_deep {
                     odd.push(BEHIND);
                 }
                 options.page_token = None;
@@ -128,7 +131,7 @@ async fn around_odd_keys(
             }
         }
     }
-    if odd_keys == ODD_KEYS_MAX {
+    if odd_keys.len() == ODD_KEYS_MAX {
         let detail = format!("{ODD_KEYS_MAX} names below it contain an empty part, `.` or `..`");
         return Err(RemoteError::Refused { detail });
     }

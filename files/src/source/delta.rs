@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use object_store::ObjectMeta;
 use vivat_engine::folders::table_folder;
 use vivat_engine::{InputError, InputOpener, InputReader, LocalFiles, WholeFile};
 use vivat_shared::attempt::{InputFile, InputOrigin};
@@ -14,6 +15,7 @@ use vivat_shared::delta::{IMMUTABLE, LOG, log_entry};
 use vivat_shared::files::GLOB_CHARACTERS;
 use vivat_shared::job::{InputPattern, is_url};
 
+use super::history::{METADATA_NAMES_MAX, is_iceberg_name};
 use super::list::{IfNone, is_absent, unreadable};
 use super::own_output::OwnOutput;
 use super::remote::{RemoteListing, RemoteOpener, list_log};
@@ -183,6 +185,23 @@ pub fn is_remote_table(stores: &Stores, url: &str, waiting: &Waiting) -> Result<
     waiting.wait(retry_for(|| has_log(stores, url)))?
 }
 
+/// Returns true if the folder at a URL has the metadata of an Iceberg table.
+///
+/// # Errors
+///
+/// The store does not answer.
+pub fn is_remote_iceberg_metadata(
+    stores: &Stores,
+    url: &str,
+    waiting: &Waiting,
+) -> Result<bool, RemoteError> {
+    let objects = waiting.wait(retry_for(|| first_objects(stores, url, METADATA_NAMES_MAX)))??;
+    let mut names = objects
+        .iter()
+        .filter_map(|object| object.location.filename());
+    Ok(names.any(is_iceberg_name))
+}
+
 /// Returns true if an input is a table in a store, and the client's own credentials show that.
 #[must_use]
 pub fn client_sees_table(pattern: &InputPattern) -> bool {
@@ -197,17 +216,27 @@ pub fn client_sees_table(pattern: &InputPattern) -> bool {
 }
 
 async fn has_log(stores: &Stores, url: &str) -> Result<bool, RemoteError> {
-    let Ok(location) = Location::parse(&format!("{url}{}", LOG.trim_end_matches('/'))) else {
-        return Ok(false);
+    let log = format!("{url}{}", LOG.trim_end_matches('/'));
+    Ok(!first_objects(stores, &log, 0).await?.is_empty())
+}
+
+/// Lists a folder until it has more than `most` objects. One that may not be listed has none.
+async fn first_objects(
+    stores: &Stores,
+    url: &str,
+    most: usize,
+) -> Result<Vec<ObjectMeta>, RemoteError> {
+    let Ok(location) = Location::parse(url) else {
+        return Ok(Vec::new());
     };
     let first_page = async {
-        let log = stores.object(&location)?;
-        log.store.list(&log.path, true, 0).await
+        let folder = stores.object(&location)?;
+        folder.store.list(&folder.path, true, most).await
     };
     match first_page.await {
-        Ok((objects, _)) => Ok(!objects.is_empty()),
+        Ok((objects, _)) => Ok(objects),
         Err(RemoteError::NotFound | RemoteError::Denied { .. } | RemoteError::Refused { .. }) => {
-            Ok(false)
+            Ok(Vec::new())
         }
         Err(error) => Err(error),
     }

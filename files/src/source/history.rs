@@ -3,6 +3,7 @@
 //! table never come here.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use vivat_shared::attempt::InputFile;
@@ -18,6 +19,10 @@ use crate::results::MANIFEST;
 const DELTA_ADVICE: &str = "name its whole folder, like 'lake/sales/', in `vivat sql`, in Python's \
     `table`, or for group-by, join and sort with --format parquet; other programs need a copy, \
     which `vivat sql` writes with --output";
+
+const ICEBERG_ADVICE: &str = "export it as plain Parquet";
+/// So many names of a folder `metadata` show whether it is Iceberg's.
+pub(super) const METADATA_NAMES_MAX: usize = 100;
 
 /// Vivat writes this file into a table before any rows.
 const MARKER: &str = "_vivat/marker";
@@ -99,15 +104,16 @@ impl SeenLogs {
 }
 
 /// Refuses the folder of a Delta or Iceberg table. `files` are those that the pattern names, and
-/// `kind_of` looks at the folder at a path or URL.
+/// `kind_of` looks at the folder at a path or URL. `is_iceberg` looks at a folder `metadata`.
 ///
 /// # Errors
 ///
-/// Returns a cause that names the table's format, or the error of `kind_of`.
+/// Returns a cause that names the table's format, or the error of a function.
 pub fn refuse(
     pattern: &InputPattern,
     files: &[InputFile],
     kind_of: &dyn Fn(&str) -> Result<FolderKind, FailureCause>,
+    is_iceberg: &dyn Fn(&str) -> Result<bool, FailureCause>,
 ) -> Result<(), FailureCause> {
     // Who names one file wants that file.
     if matches!(files, [file] if file.path == pattern.path) {
@@ -119,12 +125,24 @@ pub fn refuse(
     }
     let has = |text: &str| files.iter().any(|file| file.path.contains(text));
     if has(".metadata.json") && has("/metadata/") {
-        return Err(refusal(pattern, "an Iceberg", "export it as plain Parquet"));
+        return Err(refusal(pattern, "an Iceberg", ICEBERG_ADVICE));
     }
     if has(LOG) {
         return Err(refusal(pattern, "a Delta", DELTA_ADVICE));
     }
-    for folder in folders(folder, files).filter(|_| pattern.dataset().is_none()) {
+    if pattern.dataset().is_some() {
+        return Ok(());
+    }
+    for table in files
+        .iter()
+        .filter_map(iceberg_table)
+        .collect::<BTreeSet<_>>()
+    {
+        if is_iceberg(&format!("{table}/metadata"))? {
+            return Err(refusal(pattern, "an Iceberg", ICEBERG_ADVICE));
+        }
+    }
+    for folder in folders(folder, files) {
         match kind_of(folder)? {
             FolderKind::Plain => {}
             FolderKind::Uncommitted => return Err(uncommitted(pattern)),
@@ -140,9 +158,38 @@ pub fn refuse(
 ///
 /// The same.
 pub fn refuse_local(pattern: &InputPattern, files: &[InputFile]) -> Result<(), FailureCause> {
-    refuse(pattern, files, &|folder| {
-        Ok(FolderKind::from_path(Path::new(folder)))
-    })
+    refuse(
+        pattern,
+        files,
+        &|folder| Ok(FolderKind::from_path(Path::new(folder))),
+        &|folder| Ok(is_local_iceberg_metadata(Path::new(folder))),
+    )
+}
+
+/// Returns the folder of the Iceberg table that a file would be in: `t` for `t/data/a.parquet`.
+fn iceberg_table(file: &InputFile) -> Option<&str> {
+    let (table, _) = file.path.strip_suffix(".parquet")?.rsplit_once("/data/")?;
+    // Many folders are called `data`. In a store, only a name with a UUID is worth a request.
+    let name = file.path.rsplit('/').next()?;
+    let has_uuid = name.starts_with("00000-") || name.matches('-').count() >= 4;
+    let is_likely = has_uuid && !name.starts_with("part-");
+    (file.origin.is_local() || is_likely).then_some(table)
+}
+
+/// Returns true if a local folder has the metadata of an Iceberg table.
+#[must_use]
+pub fn is_local_iceberg_metadata(folder: &Path) -> bool {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries
+        .take(METADATA_NAMES_MAX)
+        .any(|entry| is_iceberg_name(&entry.file_name().to_string_lossy()))
+}
+
+/// Returns true for the name of a version, like `v3.metadata.json`, or of a manifest.
+pub(super) fn is_iceberg_name(name: &str) -> bool {
+    let number = name.split(['-', '.']).next().unwrap_or_default();
+    let is_numbered = number.trim_start_matches('v').parse::<u64>().is_ok();
+    is_numbered && name.contains(".metadata.json") || name.ends_with("-m0.avro")
 }
 
 fn refusal(pattern: &InputPattern, format: &str, advice: &str) -> FailureCause {

@@ -116,6 +116,7 @@ pub fn for_each_file(
         if has_skipped && count == count_before {
             if_none.answer::<()>(has_only_output(&pattern.display))?;
         }
+        own.end_input()?;
     }
     Ok(empty)
 }
@@ -194,8 +195,8 @@ fn expand(
     }
 }
 
-/// Returns the files in a directory and in those below it, except names that begin with `_` or a
-/// dot, which programs use for their own purposes.
+/// Returns the files in a directory and in those below it, except the markers of results and
+/// tables, and names that begin with a dot.
 fn below(
     pattern: &InputPattern,
     if_none: IfNone,

@@ -27,7 +27,6 @@ pub use describe::{
     DescribedFiles, LOOKED_BYTES, describe_dataset, describe_files, describe_url,
     other_table_format,
 };
-pub use hidden::hidden_names;
 pub use list::list_inputs;
 pub use list::{FoundFile, IfNone, add_sample, empty_folders, for_each_file, leave_empty_tables};
 pub use own_output::OwnOutput;

@@ -1,20 +1,21 @@
 //! Keeps a job from reading its own earlier result unasked.
 //!
 //! A folder, glob or prefix skips the result if the output is strictly below it. An input that
-//! names the output, or anything in it, is read. The job tells the user of both.
+//! names the output, or anything in it, is read, unless the same table has other files:
+//! a shell that expands `sales/*.csv` also names `sales/total.csv`, which would then count twice.
 //!
 //! The manifest says which files are the result. A single file and a Delta table have none, and
 //! count as a whole. Paths are compared without links and `..`, and across mounts.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{Details, ReplacedInputs, SkippedOutput};
-use vivat_shared::job::{InputPattern, is_url};
+use vivat_shared::job::{InputPattern, StepSpec, is_url};
+use vivat_shared::task_settings::{self, AMEND};
 
 use crate::output::objects::Objects;
 use crate::output::{Layout, Manifest, Output, Owner};
@@ -38,8 +39,29 @@ pub struct OwnOutput {
     last_input: RefCell<(String, bool)>,
     /// Other paths that end like the output's, and whether they lead to it.
     namesakes: RefCell<HashMap<PathBuf, bool>>,
-    skipped: RefCell<SkippedOutput>,
-    replaced: OnceCell<ReplacedInputs>,
+    tables: Tables,
+    /// The first input of the current table that names files of the earlier result.
+    replaced: RefCell<Option<String>>,
+    /// That table has a file outside the output.
+    has_other_files: Cell<bool>,
+}
+
+/// Which inputs make one table, which may not mix the earlier result with other files.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Tables {
+    #[default]
+    Unchecked,
+    OneOfAllInputs,
+    OneForEachInput,
+}
+
+/// What a listing does with a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Overlap {
+    /// The file is not in the output.
+    Outside,
+    Read,
+    Skipped,
 }
 
 /// Which files of an output jobs have written.
@@ -66,16 +88,39 @@ impl OwnOutput {
         }
     }
 
-    /// Returns what the listings so far have skipped, if anything.
-    pub fn skipped(&self) -> Option<SkippedOutput> {
-        Some(self.skipped.borrow().clone()).filter(|skipped| skipped.files > 0)
+    /// Makes the listings for a step fail if they mix the earlier result with other files.
+    #[must_use]
+    pub fn read_by(self, step: &StepSpec) -> Self {
+        let tables = if task_settings::has(step, AMEND) {
+            // Such a step is meant to convert its output.
+            Tables::Unchecked
+        } else if [vivat_shared::query::PROGRAM, "join"].contains(&step.program.as_str()) {
+            Tables::OneForEachInput
+        } else {
+            Tables::OneOfAllInputs
+        };
+        Self { tables, ..self }
     }
 
-    /// Returns that, and the first input whose files a commit would replace.
-    pub fn details(&self) -> Details {
-        let mut details = Details::from_iter(self.skipped());
-        details.extend(self.replaced.get().cloned());
-        details
+    /// Checks the files so far, when an input has been listed.
+    pub(super) fn end_input(&self) -> Result<(), FailureCause> {
+        if self.tables != Tables::Unchecked
+            && self.has_other_files.get()
+            && let Some(input) = self.replaced.borrow().clone()
+        {
+            let detail = "it has the job's own earlier result, which would count again beside the \
+                          other files: put a pattern in quotes, so that it skips the output; to \
+                          read both on purpose, choose another --output";
+            return Err(FailureCause::InvalidInput {
+                path: input,
+                detail: detail.to_owned(),
+            });
+        }
+        if self.tables == Tables::OneForEachInput {
+            self.replaced.take();
+            self.has_other_files.set(false);
+        }
+        Ok(())
     }
 
     /// Returns true if an input begins at the output, or inside it.
@@ -128,11 +173,28 @@ impl OwnOutput {
 
     /// Like [`Self::skips`], for a local file as the listing has found it.
     pub(super) fn skips_local(&self, input: &InputPattern, file: &Path, is_link: bool) -> bool {
+        self.note(self.local_overlap(input, file, is_link))
+    }
+
+    /// Returns true if an input leaves out the file at a real path or URL.
+    pub(super) fn skips(&self, input: &InputPattern, file: &Path) -> bool {
+        self.note(self.overlap(input, file))
+    }
+
+    /// Notes a file of the current table. Returns true if it is skipped.
+    fn note(&self, overlap: Overlap) -> bool {
+        if overlap == Overlap::Outside {
+            self.has_other_files.set(true);
+        }
+        overlap == Overlap::Skipped
+    }
+
+    fn local_overlap(&self, input: &InputPattern, file: &Path, is_link: bool) -> Overlap {
         if !self.place.as_ref().is_some_and(|place| place.is_absolute()) {
-            return false;
+            return Overlap::Outside;
         }
         let (Some(folder), Some(name)) = (file.parent(), file.file_name()) else {
-            return false;
+            return Overlap::Outside;
         };
         let mut last = self.last_folder.borrow_mut();
         if last.0 != folder {
@@ -141,38 +203,39 @@ impl OwnOutput {
                 fs::canonicalize(folder).unwrap_or_default(),
             );
         }
-        self.skips(input, &last.1.join(name))
-            || is_link && fs::canonicalize(file).is_ok_and(|target| self.skips(input, &target))
+        let of_name = self.overlap(input, &last.1.join(name));
+        if of_name == Overlap::Skipped || !is_link {
+            return of_name;
+        }
+        match fs::canonicalize(file).map(|target| self.overlap(input, &target)) {
+            Ok(Overlap::Outside) | Err(_) => of_name,
+            Ok(of_target) => of_target,
+        }
     }
 
-    /// Returns true if an input leaves out the file at a real path or URL. Notes what to tell.
-    pub(super) fn skips(&self, input: &InputPattern, file: &Path) -> bool {
+    fn overlap(&self, input: &InputPattern, file: &Path) -> Overlap {
         let Some(place) = &self.place else {
-            return false;
+            return Overlap::Outside;
         };
         let Some(name) = self.name_below(place, file) else {
-            return false;
+            return Overlap::Outside;
         };
         if self.is_named_by(input) {
             if self.result(place).lists(name) {
-                self.replaced.get_or_init(|| ReplacedInputs {
-                    input: input.display.clone(),
-                });
+                let mut replaced = self.replaced.borrow_mut();
+                replaced.get_or_insert_with(|| input.display.clone());
             }
-            return false;
+            return Overlap::Read;
         }
 
         let skips = self.skips_users_files
             || matches!(self.result(place), ResultNames::DeltaTable)
             || self.result(place).lists(name);
         if skips {
-            let mut skipped = self.skipped.borrow_mut();
-            if skipped.files == 0 {
-                skipped.input.clone_from(&input.display);
-            }
-            skipped.files += 1;
+            Overlap::Skipped
+        } else {
+            Overlap::Read
         }
-        skips
     }
 
     /// Returns the name that a path has below the output, also if it comes through another mount.

@@ -2,10 +2,10 @@
 //!
 //! An object store URL names one object, all objects that match a glob, or, if it ends with `/`,
 //! all objects below it. If a job wrote these objects, only the parts in its manifest are read, and
-//! an output without its `_SUCCESS` marker is refused. Otherwise objects whose names begin with `_`
-//! are skipped unless the pattern asks for them, because programs use such names for markers.
+//! an output without its `_SUCCESS` marker is refused. The markers of results and tables are
+//! skipped unless the pattern asks for them.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use vivat_shared::files::{GLOB_CHARACTERS, before_glob};
 use vivat_shared::job::InputPattern;
 use vivat_shared::limits::{INPUT_FILES_MAX, PATH_BYTES_MAX};
 
-use super::hidden::is_hidden;
+use super::hidden::is_bookkeeping;
 use super::history::SeenLogs;
 use super::list::IfNone;
 use super::own_output::{OwnOutput, has_only_output};
@@ -113,8 +113,6 @@ pub fn list_remote(
 pub struct RemoteListing {
     /// What [`list_remote`] returns.
     pub files: Vec<PlannedFile>,
-    /// How many objects were left out for a `_`.
-    pub hidden: u64,
     /// Which folders are Delta tables.
     pub logs: SeenLogs,
 }
@@ -130,9 +128,10 @@ impl RemoteListing {
     ) -> Result<Self, FailureCause> {
         let listing = Listing::new(stores, pattern, own, if_none)?;
         own.list_objects(above_glob(&pattern.path), stores, waiting)?;
+        let files = listing.wait(listing.run(), waiting)?;
+        own.end_input()?;
         Ok(Self {
-            files: listing.wait(listing.run(), waiting)?,
-            hidden: listing.hidden.get(),
+            files,
             logs: listing.logs.into_inner().unwrap_or_default(),
         })
     }
@@ -158,8 +157,6 @@ struct Listing<'l> {
     /// The URL as the user typed it, without credentials and queries.
     display: String,
     if_none: IfNone,
-    /// Counts the objects that are left out for a `_`.
-    hidden: Cell<u64>,
     logs: OnceCell<SeenLogs>,
 }
 
@@ -183,7 +180,6 @@ impl<'l> Listing<'l> {
             own,
             display,
             if_none,
-            hidden: Cell::new(0),
             logs: OnceCell::new(),
         })
     }
@@ -257,11 +253,6 @@ impl<'l> Listing<'l> {
         self.own.skips(self.pattern, planned.file.path.as_ref())
     }
 
-    fn count_hidden(&self, name: &str) {
-        self.hidden
-            .update(|count| count + u64::from(is_hidden(name)));
-    }
-
     async fn one(&self) -> Result<PlannedFile, RemoteError> {
         let object = self.stores.object(&self.location)?;
         let found = if object.scheme == Scheme::Web {
@@ -294,43 +285,58 @@ impl<'l> Listing<'l> {
         })?;
         let rest = &key[directory.len()..];
         let is_deep = rest.contains('/') || rest.contains("**");
-        let listed = self.list(directory, is_deep).await;
-        let (found, all) = listed.map_err(|error| error.of_input(&self.display))?;
-        let matching = found.into_iter().filter(|object| {
-            let name = object.location.filename().unwrap_or_default();
-            let matches = |pattern: &&Pattern| pattern.matches(object.location.as_ref());
-            let matching: Vec<&Pattern> = patterns.iter().filter(matches).collect();
-            let is_taken = matching
+        let is_wanted = |key: &str| {
+            let is_marker = is_bookkeeping(key.rsplit('/').next().unwrap_or_default());
+            patterns
                 .iter()
-                .any(|pattern| pattern.has_markers || !name.starts_with('_'));
-            if !is_taken && !matching.is_empty() {
-                self.count_hidden(name);
-            }
-            is_taken
-        });
-        self.parts_only(matching.collect(), &all).await
+                .any(|pattern| pattern.matches(key) && (pattern.has_markers || !is_marker))
+        };
+        self.wanted(directory, is_deep, is_wanted).await
     }
 
     async fn below(&self) -> Result<Vec<PlannedFile>, FailureCause> {
         let directory = self.location.key.trim_end_matches('/');
-        let listed = self.list(directory, true).await;
-        let (found, all) = listed.map_err(|error| error.of_input(&self.display))?;
         let depth = Path::from(directory).parts().count();
-        let is_data = |object: &ObjectMeta| {
-            let mut parts = object.location.parts().skip(depth);
-            let left_out = parts.find(|part| part.as_ref().starts_with(['_', '.']));
-            left_out
-                .inspect(|name| self.count_hidden(name.as_ref()))
-                .is_none()
+        let is_data = |key: &str| {
+            let mut names = key.split('/').skip(depth);
+            !names.any(|name| name.starts_with('.') || is_bookkeeping(name))
         };
-        let matching = found.into_iter().filter(is_data);
-        self.parts_only(matching.collect(), &all).await
+        self.wanted(directory, true, is_data).await
+    }
+
+    /// Returns the objects with wanted keys. Fails if such a key cannot be read, like `logs//a`.
+    async fn wanted(
+        &self,
+        directory: &str,
+        is_deep: bool,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<Vec<PlannedFile>, FailureCause> {
+        let failed = |error: RemoteError| error.of_input(&self.display);
+        let (mut found, all, mut odd_keys) = self.list(directory, is_deep).await.map_err(failed)?;
+        // `logs//a` is meant to be in `logs`, but the store has shown only a folder without a name.
+        if !is_deep && odd_keys.iter().any(|key| key.ends_with('/')) {
+            (_, _, odd_keys) = self.list(directory, true).await.map_err(failed)?;
+        }
+        let is_lost = |key: &&String| !key.ends_with('/') && is_wanted(&without_odd_names(key));
+        if let Some(key) = odd_keys.iter().find(is_lost) {
+            return Err(FailureCause::InvalidInput {
+                path: self.display.clone(),
+                detail: format!(
+                    "the object `{}` cannot be read, because its name has `//`, `/./`, `/../` or a \
+                     control character: rename it, or use a pattern that leaves it out",
+                    key.escape_debug()
+                ),
+            });
+        }
+
+        found.retain(|object| is_wanted(object.location.as_ref()));
+        self.parts_only(found, &all).await
     }
 
     async fn log(&self) -> Result<Vec<PlannedFile>, FailureCause> {
         let directory = self.location.key.trim_end_matches('/');
         let listed = self.list(directory, true).await;
-        let (mut found, all) = listed.map_err(|error| error.of_input(&self.display))?;
+        let (mut found, all, _) = listed.map_err(|error| error.of_input(&self.display))?;
         let depth = Path::from(directory).parts().count();
         found.retain(|ObjectMeta { location, .. }| {
             let is_hint = location.filename().unwrap_or_default().starts_with('_');
@@ -341,16 +347,16 @@ impl<'l> Listing<'l> {
     }
 
     /// Lists the objects below a directory. The list omits empty objects that stand for
-    /// directories. Also returns the keys and sizes of all objects, including the omitted ones.
+    /// directories. Also returns the keys and sizes of all objects, including the omitted ones,
+    /// and the keys that cannot be read.
     async fn list(
         &self,
         directory: &str,
         is_deep: bool,
-    ) -> Result<(Vec<ObjectMeta>, Keys), RemoteError> {
+    ) -> Result<(Vec<ObjectMeta>, Keys, Vec<String>), RemoteError> {
         let RemoteObject { store, path, .. } = self.folder(directory)?;
         let (mut found, odd_keys) =
             retry_for(|| store.list(&path, is_deep, INPUT_FILES_MAX as usize)).await?;
-        self.hidden.update(|count| count + odd_keys);
         let keys: Keys = found
             .iter()
             .map(|object| (object.location.to_string(), object.size))
@@ -365,7 +371,7 @@ impl<'l> Listing<'l> {
             object.size == 0 && next.is_some_and(|(key, _)| key.starts_with(&start))
         };
         found.retain(|object| object.location != path && !is_directory(object));
-        Ok((found, keys))
+        Ok((found, keys, odd_keys))
     }
 
     /// Removes objects that a job wrote but its manifest does not list, and the job's own result.
@@ -506,6 +512,14 @@ impl<'l> Listing<'l> {
             sample: None,
         })
     }
+}
+
+/// Returns a key as its writer has probably meant it: `logs//./a` is `logs/a`.
+fn without_odd_names(key: &str) -> String {
+    let names = key
+        .split('/')
+        .filter(|name| !["", ".", ".."].contains(name));
+    names.collect::<Vec<_>>().join("/")
 }
 
 /// Keys with their sizes.

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 
 use vivat_shared::limits::INPUT_FILES_MAX;
 
+use super::hidden::is_bookkeeping;
 use super::list::is_absent;
 use crate::pattern::{Pattern, Reached};
-use crate::results::is_marker;
 
 /// A directory that cannot be read, with the error.
 type Unreadable = (PathBuf, io::Error);
@@ -64,7 +64,7 @@ pub fn list_all(directory: &Path, glob: Option<&str>) -> Result<Matches, ListErr
 pub(super) struct Walk<'w> {
     pattern: &'w Pattern,
     stopped: &'w dyn Fn() -> bool,
-    /// Skips all names that begin with `_`.
+    /// Skips the folders that programs keep for themselves, too.
     pub(super) leaves_markers: bool,
     /// Has no limit of files, and fails at any directory that cannot be listed.
     is_exhaustive: bool,
@@ -164,7 +164,7 @@ impl<'w> Walk<'w> {
         // Stop just above the file limit, because the caller will refuse the input anyway.
         let is_full = self.found.len() > INPUT_FILES_MAX as usize && !self.is_exhaustive;
         let is_enough = is_full || (self.stopped)();
-        if next.is_empty() || is_enough || (self.leaves_markers && name.starts_with('_')) {
+        if next.is_empty() || is_enough || (self.leaves_markers && is_bookkeeping(name)) {
             return Ok(());
         }
         let may_end = self.pattern.may_end(&next);
@@ -178,7 +178,7 @@ impl<'w> Walk<'w> {
             return self.enter(&path, directory, &next);
         }
         // The output of a job may be an input, but its marker files are not data.
-        let is_marker = is_marker(name) && !self.pattern.has_markers;
+        let is_marker = is_bookkeeping(name) && !self.pattern.has_markers;
         let is_other = self.leaves_markers && metadata.is_some_and(|it| !it.is_file());
         if may_end && !is_marker && !is_other {
             self.found.push(path);

@@ -53,9 +53,6 @@ def save(path: Path, format: str, pieces: Iterable[bytes]) -> None:
         raise usage(f"save() cannot write {path.name}", _HINT)
     if format == "text" and wanted == "parquet":
         raise usage("lines without a header are no table", "use arrow(columns) and write that")
-    if path.parts[:1] == ("~",):
-        text = f"{path} is in a folder called `~` here, not in your home: use os.path.expanduser"
-        warnings.warn(Remark(text, "tilde-folder"), stacklevel=user_depth())
     if format == "text":
         lines = iter(pieces)
         first = next(lines, b"")

@@ -84,3 +84,14 @@ def _copy_rights(old: Path, new: Path) -> None:
             os.setxattr(new, _ACL, os.getxattr(old, _ACL))
     with suppress(OSError):
         new.chmod(mode)
+
+
+def with_home(name: str | os.PathLike[str]) -> str:
+    """Replaces a leading `~`. It stays if only a folder of that name has the path.
+
+    Earlier releases have written there, and the command line says what to do about it.
+    """
+    typed = os.fspath(name)
+    expanded = os.path.expanduser(typed) if typed.partition("/")[0] == "~" else typed
+    is_stray = expanded != typed and os.path.exists(typed) and not os.path.exists(expanded)
+    return typed if is_stray else expanded

@@ -99,7 +99,8 @@ def _is_empty_folder(name: str) -> bool:
         return False
     try:
         files = files_of(Path(name), "*")
-        files += [path for path in Path(name).iterdir() if not path.name.startswith(("_", "."))]
+        markers = (".", "_SUCCESS", "_manifest.json", "_job.")
+        files += [path for path in Path(name).iterdir() if not path.name.startswith(markers)]
         return all(path.is_file() and not path.stat().st_size for path in files)
     except (OSError, ValueError, KeyError, AttributeError):
         # Another program wrote the manifest, or the job will say why it cannot be read.

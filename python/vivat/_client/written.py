@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from vivat._client.frames import has_labels
+from vivat._client.outputs import with_home
 from vivat._client.result_inputs import lacks_header, place_of
 from vivat._client.saved import Saved, no_lines
 from vivat._client.secret_names import to_open
@@ -122,7 +123,7 @@ class Table(Parquet):
 def input_of(table: Any, spare: Path) -> str:
     """Returns a table as the name of an input. A data frame is first written to `spare`."""
     if isinstance(table, (str, os.PathLike)):
-        return str(os.fspath(table))
+        return with_home(table)
     if isinstance(table, Result):
         if isinstance(table, Saved) or not lacks_header(table):
             return place_of(table)

@@ -152,3 +152,12 @@ def _planned_output(cluster: Cluster, flags: Mapping[str, Any]) -> Mapping[str, 
 def _plan(cluster: Cluster, name: str, flags: Mapping[str, Any]) -> Mapping[str, Any]:
     words = ("job", "plan", "exec", "--param=mapper=cat", *words_of(flags), f"--input={name}")
     return dict(cluster._command.json(*words))
+
+
+def strictness(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns a keyword for the job whose rows a query with these options writes.
+
+    That job's own output is new. But with `overwrite` it refuses a growing file that is cut off.
+    """
+    replaces = any(map(options.get, ("overwrite", "merge_on", "replace_where")))
+    return {"overwrite": replaces or None}

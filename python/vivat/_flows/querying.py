@@ -163,7 +163,8 @@ class _Query:
             early_checks.guard_table(self.cluster, options, self.tables[name])
 
     def _saved(self, flow: Flow[Any], options: Mapping[str, Any]) -> Result:
-        flow, place = with_options(flow, self.named_secrets), f"{mkdtemp(dir=self.folder)}/rows"
+        flow = with_options(flow, {**self.named_secrets, **early_checks.strictness(options)})
+        place = f"{mkdtemp(dir=self.folder)}/rows"
         return self.cluster._saved(flow, place, self.stack, _kept_output(options))
 
 

@@ -78,7 +78,8 @@ def _save_table(
     options: Mapping[str, Any],
 ) -> Result:
     """Saves the records as Parquet, from which a query makes the table."""
-    unkeyed = with_options(flow, {**options, "key": None, "overwrite": None})
+    strictness = early_checks.strictness({**merged(flow._options, options), **table})
+    unkeyed = with_options(flow, {**options, "key": None, **strictness})
     options = merged(flow._options, options)
     if options.get("reuse"):
         raise usage("reuse=True needs a file for each input, and this table has others")

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from vivat._client.command import word_of
+from vivat._client.outputs import with_home
 from vivat.errors import NotFound, usage
 
 # A job has at most 64 side files. This leaves room for the user's others.
@@ -52,7 +53,8 @@ class SideFiles:
         """Adds a value of `side_file=`. Folders that must be copied go to `spare`."""
         word = word_of(typed)
         name, sign, path = word.partition("=")
-        name, folder = (name, Path(path)) if sign else (Path(name).absolute().name, Path(name))
+        folder = Path(with_home(path if sign else name))
+        name = name if sign else folder.absolute().name
         if not folder.is_dir() or (is_near and not _has_outer_links(folder)):
             self.typed.append(word)
             return

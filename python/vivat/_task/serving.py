@@ -106,7 +106,7 @@ def _send_result(out: IO[bytes], name: str, pieces: Iterable[bytes]) -> None:
         if isinstance(piece, NextFile):
             if held:
                 flush(held)
-            # A job would skip files whose names begin with these.
+            # Other tools skip files whose names begin with these.
             shown = f"file{stem}" if stem.startswith(("_", ".")) else stem
             name, has_begun = shown + piece.decode(), False
         elif not held and len(piece) >= _PIECE_BYTES:

@@ -96,9 +96,6 @@ pub struct MisleadingOutput {
     /// As the user wrote it.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// It begins with a `~` that no shell has replaced.
-    #[prost(bool, tag = "2")]
-    pub has_tilde: bool,
     /// It ends like a table with delimiters, and gets JSON.
     #[prost(bool, tag = "3")]
     pub has_json: bool,

@@ -116,6 +116,7 @@ impl Detail for EmptyInput {
 }
 
 /// Objects below an input's prefix that were left out, for a leading `_` or an unreadable key.
+/// Only workers up to release 0.7.0 do that, and the logs of masters have their counts.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct HiddenObjects {
     /// How many.
@@ -126,29 +127,6 @@ pub struct HiddenObjects {
 impl Detail for HiddenObjects {
     const KIND: &'static str = "hidden-objects";
     const RULE: Rule = Rule::ONE;
-}
-
-/// Names that a folder of the client's machine leaves out, for a leading `_`.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct HiddenNames {
-    /// As the user wrote it.
-    #[prost(string, tag = "1")]
-    pub folder: String,
-    /// The first such path below it.
-    #[prost(string, tag = "2")]
-    pub first: String,
-    /// How many others there are.
-    #[prost(uint64, tag = "3")]
-    pub more: u64,
-}
-
-impl Detail for HiddenNames {
-    const KIND: &'static str = "folders-with-skipped-names";
-    const RULE: Rule = Rule::list(16).with_scope(Scope::Job);
-
-    fn key(&self) -> String {
-        self.folder.clone()
-    }
 }
 
 /// The client shows the result of a query in a terminal, and does not keep it. This is no parameter
@@ -203,35 +181,6 @@ pub struct FinalOutput {
 
 impl Detail for FinalOutput {
     const KIND: &'static str = "final-outputs";
-    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
-}
-
-/// The job's output is below an input, whose listing has left its files out.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct SkippedOutput {
-    /// The first such input, as the user wrote it.
-    #[prost(string, tag = "1")]
-    pub input: String,
-    /// How many files were left out.
-    #[prost(uint64, tag = "2")]
-    pub files: u64,
-}
-
-impl Detail for SkippedOutput {
-    const KIND: &'static str = "skipped-outputs";
-    const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
-}
-
-/// The job reads files of the result that it replaces.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct ReplacedInputs {
-    /// The first input that names them, as the user wrote it.
-    #[prost(string, tag = "1")]
-    pub input: String,
-}
-
-impl Detail for ReplacedInputs {
-    const KIND: &'static str = "replaced-inputs";
     const RULE: Rule = Rule::ONE.with_scope(Scope::Job);
 }
 

@@ -127,6 +127,11 @@ impl Script {
             settings.columns = Arc::new(reader.columns.clone());
         }
         settings.damage_limit = self.damage_limit(table);
+        settings.skipped_max = self.skipped_max;
+        settings.is_loaded_once = self
+            .table
+            .as_ref()
+            .is_some_and(|written| written.output.reads_only_new(table));
         Ok(settings)
     }
 

@@ -1,21 +1,24 @@
-//! Refuses a damaged input in a job that removes rows.
+//! Refuses a damaged input. The engine has the rules for all jobs, and this module adds those for
+//! loads and for jobs that remove rows.
 //!
-//! A query answers from the records that it can read, and remarks on the others. A removal would
+//! A query answers in spite of short rows and a few odd lines, and remarks on them. A removal would
 //! take the missing records for rows that must go. Scans do the check, so it costs no further pass,
 //! and files that the query skips by their folders do not count.
 //! With `--skip-bad-records`, CSV and logs are read once more, to count their bad records.
 
 use datafusion::arrow::datatypes::Schema;
+use vivat_engine::damage::{check_cut_off, check_odd_lines, may_be_growing};
 use vivat_engine::scalar::Values;
 use vivat_engine::typed::is_named_parquet;
-use vivat_engine::{Compression, EngineError, FileSplit, WholeFile};
+use vivat_engine::{Compression, EngineError, FileSplit, InputOptions, WholeFile};
 use vivat_shared::attempt::Counters;
 use vivat_shared::compat::Figures;
+use vivat_shared::job::InputFormat;
 use vivat_shared::passed_over::PassedOver;
 use vivat_shared::reading::TableFormat;
 use vivat_shared::shown::thousands;
 
-use super::{InspectedInput, Settings, half_copied, no_table};
+use super::{InspectedInput, Settings, no_table};
 
 /// The reasons for which a record or a part of it is lost. A repeated header loses nothing.
 const LOSSES: [PassedOver; 2] = [PassedOver::NoLogLine, PassedOver::ShortRow];
@@ -29,25 +32,25 @@ pub(crate) struct DamageLimit {
     pub(crate) is_continued: bool,
 }
 
-/// Fails if the reader of a split has lost more than the settings allow.
+/// Fails if the reader of a split has lost more than the settings allow, beside its `rows`.
 pub(super) fn check_split(
     split: &FileSplit,
     counters: &Counters,
+    rows: u64,
     settings: &Settings,
 ) -> Result<(), EngineError> {
-    let Some(limit) = settings.damage_limit else {
-        return Ok(());
-    };
     let (figures, file) = (Figures(counters), &split.whole.file);
-
-    let has_half_object = figures.passed_over(PassedOver::CutOff) > 0 && !limit.is_continued;
-    let has_half_row = losses(counters).next().is_some()
-        && half_copied::has_half_row(&split.whole, split.reading.table)?;
-    if has_half_object || has_half_row {
-        let detail = "it is cut off within a record, so no rows were removed: run the job again \
-                      when the file is complete";
-        return Err(no_table(&file.display, detail.to_owned()));
+    if figures.passed_over(PassedOver::CutOff) > 0 {
+        check_end(split, settings)?;
     }
+    let Some(limit) = settings.damage_limit else {
+        let options = InputOptions {
+            format: InputFormat::Csv,
+            reading: &split.reading,
+        };
+        let odd_lines = figures.passed_over(PassedOver::NoLogLine);
+        return check_odd_lines(file, split.whole.opener.as_ref(), options, odd_lines, rows);
+    };
 
     if figures.passed_over(PassedOver::NoHeader) > 0 && !settings.columns.states_header {
         return Err(doubtful_header(&file.display));
@@ -66,6 +69,27 @@ pub(super) fn check_split(
         reason.remedy().unwrap_or("correct the file"),
     );
     Err(no_table(&file.display, detail))
+}
+
+/// Decides on a file that ends within a record.
+fn check_end(split: &FileSplit, settings: &Settings) -> Result<(), EngineError> {
+    let file = &split.whole.file;
+    // A later load can go on only in JSON lines. Any other file would count as changed.
+    let is_json = split.reading.table == TableFormat::JsonLines;
+    let detail = match settings.damage_limit {
+        Some(limit) if limit.is_continued && is_json => return Ok(()),
+        Some(_) => {
+            "it is cut off within a record, so no rows were removed: run the job again when the \
+             file is complete"
+        }
+        None if settings.is_loaded_once && is_json => return Ok(()),
+        None if settings.is_loaded_once && may_be_growing(file) => {
+            "it seems to be half copied, because its last row lacks fields and a line end: load \
+             again when it is complete; if it is, add a line end"
+        }
+        None => return check_cut_off(file, &split.reading),
+    };
+    Err(no_table(&file.display, detail.to_owned()))
 }
 
 /// Fails for a list whose only column is called like a value, such as `ann@example.org`.

@@ -59,7 +59,7 @@ impl InspectedInput {
         Ok(())
     }
 
-    /// Refuses a file that is half copied, has none of the known columns, or cannot be resumed.
+    /// Refuses a file that has none of the known columns, or cannot be resumed.
     pub(crate) fn check_files(
         &self,
         source: &LoadSource,
@@ -74,12 +74,6 @@ impl InspectedInput {
             let detail = "it has changed since it was loaded: move it out of the input, or name it \
                           with --reload, and all its old rows with --replace-where";
             return Err(no_table(&file.display, detail.to_owned()));
-        }
-
-        if let Some(format) = self.format {
-            for whole in self.files() {
-                super::half_copied::check(whole, format)?;
-            }
         }
 
         let sets = &self.findings.name_sets;

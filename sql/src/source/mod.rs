@@ -11,7 +11,6 @@ mod findings;
 mod folders;
 mod forms;
 mod guesses;
-mod half_copied;
 mod inferred;
 mod inspect;
 mod json;
@@ -266,10 +265,14 @@ fn whole(file: &InputFile, opener: &Arc<dyn InputOpener + Send>) -> WholeFile {
 /// Adds the number of records to a reader's counters. As in maps, the lines that it has passed over
 /// count too.
 fn count_records(sums: &mut Counters, rows: u64) {
-    let others: u64 = [PassedOver::NoLogLine, PassedOver::RepeatedHeader]
-        .iter()
-        .map(|reason| Figures(sums).passed_over(*reason))
-        .sum();
+    let others: u64 = [
+        PassedOver::NoLogLine,
+        PassedOver::RepeatedHeader,
+        PassedOver::CutOff,
+    ]
+    .iter()
+    .map(|reason| Figures(sums).passed_over(*reason))
+    .sum();
     sums.insert(counters::MAP_INPUT_RECORDS.to_owned(), rows + others);
 }
 

@@ -62,6 +62,10 @@ pub(crate) struct Settings {
     pub(super) history: Option<usize>,
     /// Only a job that removes rows has one.
     pub(crate) damage_limit: Option<DamageLimit>,
+    /// The value of `--skip-bad-records`.
+    pub(crate) skipped_max: u64,
+    /// A ledger notes its files as loaded.
+    pub(crate) is_loaded_once: bool,
     /// Lines of JSON that are `null` are passed over.
     pub(crate) skips_null_lines: bool,
     /// Passes note how the values are written.
@@ -93,6 +97,8 @@ impl Settings {
             version: None,
             history: None,
             damage_limit: None,
+            skipped_max: 0,
+            is_loaded_once: false,
             skips_null_lines: false,
             notes_forms: false,
             untyped_names: Arc::default(),
@@ -230,6 +236,7 @@ impl Settings {
             table: format.unwrap_or_default(),
             delimiter: self.reading.delimiter.or(of_result),
             skips_bad: self.skips_null_lines && format == Some(TableFormat::JsonLines),
+            skipped_max: self.skipped_max,
             ..self.reading.clone()
         }
     }

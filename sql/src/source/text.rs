@@ -189,7 +189,7 @@ impl FileOpener for TextSource {
                 batches.options = opened.settings.columns.clone();
                 batches.checks.clone_from(&opened.checks);
                 let read = (source.read)(split, &mut batches).and_then(|sums| {
-                    damage::check_split(split, &sums.counters, &opened.settings)?;
+                    damage::check_split(split, &sums.counters, batches.sent, &opened.settings)?;
                     Ok(sums)
                 });
                 if read.is_ok() {

@@ -125,7 +125,8 @@ fn build(
             program: step.program.clone(),
         })?;
     let mut parameters = step.parameters.clone();
-    let reading = taken_reading(step, &mut parameters)?;
+    let mut reading = taken_reading(step, &mut parameters)?;
+    reading.overwrites = spec.overwrite;
     let built = vivat_programs::build(entry, &parameters, step.has_stages());
     let (checked, executable) = built.map_err(|error| error.cause())?;
     let format = step.format(spec.format);

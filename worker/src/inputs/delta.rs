@@ -6,7 +6,8 @@ use std::path::Path;
 use vivat_files::datasets::PlannedFile;
 use vivat_files::remote::shown;
 use vivat_files::source::delta::{
-    is_local_table, is_remote_table, local_log, log_in_dataset, remote_log,
+    is_local_table, is_remote_iceberg_metadata, is_remote_table, local_log, log_in_dataset,
+    remote_log,
 };
 use vivat_files::source::history::{self, FolderKind, SeenLogs};
 use vivat_shared::attempt::InputFile;
@@ -96,8 +97,18 @@ pub(crate) fn refuse_history(
             Err(error) => Err(error.of_input(&shown(&input.display))),
         }
     };
+    let is_iceberg = |folder: &str| {
+        if is_url(folder) {
+            return is_remote_iceberg_metadata(&stores, folder, &attempt.waiting())
+                .map_err(|error| error.of_input(&shown(&input.display)));
+        }
+        let folder = Path::new(folder);
+        Ok(history::is_local_iceberg_metadata(folder)
+            && attempt.rules().file(folder, &input.display).is_ok())
+    };
     let files: Vec<_> = files.iter().map(|planned| planned.file.clone()).collect();
-    history::refuse(input, &files, &kind_of).map_err(|cause| attempt.unless_stopped(cause))
+    history::refuse(input, &files, &kind_of, &is_iceberg)
+        .map_err(|cause| attempt.unless_stopped(cause))
 }
 
 /// Lists the log, if the input is a Delta table outside the cluster and the step can read it.

@@ -13,7 +13,6 @@ use vivat_files::source::{
 };
 use vivat_shared::attempt::InputFile;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::HiddenObjects;
 use vivat_shared::failed_inputs::FailedInput;
 use vivat_shared::ids::DatasetId;
 use vivat_shared::job::{InputFormat, InputPattern, StepInput, StepKind, StepSpec, is_url};
@@ -22,10 +21,9 @@ use vivat_shared::task_settings::{self, EARLIER, KEEP_GOING, REUSE};
 
 use super::delta::{is_delta_log, list_delta_log, refuse_history, refuse_only_new, with_log_entry};
 use super::names::input_patterns;
-use super::own_output::{find_own_output, tell_overlap};
+use super::own_output::find_own_output;
 use crate::attempt::side_files::list_dataset;
 use crate::attempt::{Attempt, Fault};
-use crate::held::Grant;
 
 /// The files of one input.
 pub(crate) struct Listed {
@@ -44,8 +42,6 @@ pub(crate) struct LeftOut {
     pub(crate) failed: Vec<FailedInput>,
     /// The causes of those that another machine may be able to read.
     pub(crate) machine_causes: Vec<FailureCause>,
-    /// How many objects have a name that begins with `_`. The client names such local files itself.
-    hidden: u64,
     /// The logs of Delta tables among the objects.
     pub(crate) logs: SeenLogs,
     /// The local folders without files. A missing mount would look like that.
@@ -56,7 +52,6 @@ impl LeftOut {
     pub(crate) fn sum(inputs: &[Listed]) -> Self {
         let all = inputs.iter().map(|input| &input.left_out);
         Self {
-            hidden: all.clone().map(|left_out| left_out.hidden).sum(),
             machine_causes: all
                 .clone()
                 .flat_map(|left_out| left_out.machine_causes.clone())
@@ -78,14 +73,6 @@ impl LeftOut {
         });
         if cause.machine_subject().is_some() {
             self.machine_causes.push(cause);
-        }
-    }
-
-    /// Reports the objects that were left out for their names.
-    pub(crate) fn tell_hidden(&self, grant: &Grant) {
-        // Later steps may list the same objects again.
-        if self.hidden > 0 && grant.attempt.task.round.step == 0 {
-            grant.tell(&HiddenObjects { count: self.hidden });
         }
     }
 }
@@ -116,9 +103,8 @@ pub(crate) fn list_files(
     Ok(listed_files(attempt, list_inputs(attempt, step, datasets)?))
 }
 
-/// Returns the files of these inputs as one list, and tells what was left out.
+/// Returns the files of these inputs as one list.
 pub(crate) fn listed_files(attempt: &Attempt<'_>, inputs: Vec<Listed>) -> Vec<PlannedFile> {
-    LeftOut::sum(&inputs).tell_hidden(attempt.grant);
     all_files(attempt, inputs.into_iter().flat_map(|input| input.files))
 }
 
@@ -157,7 +143,6 @@ pub(crate) fn list_inputs(
             )
             .map_err(|cause| attempt.unless_stopped(cause))?;
             left_out.logs = listing.logs;
-            left_out.hidden = listing.hidden;
             listing.files
         } else if input.dataset().is_none() {
             let opens_late = is_only_new || opens_inputs_late(step);
@@ -193,7 +178,6 @@ pub(crate) fn list_inputs(
             left_out,
         });
     }
-    tell_overlap(attempt, step, &own_output, &named[..own]);
     Ok(inputs)
 }
 

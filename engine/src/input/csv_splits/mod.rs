@@ -216,14 +216,10 @@ impl<'t> Input<'t> {
             ));
         }
         Ok(Self {
-            reader,
-            planned,
-            mark: 0,
-            is_split: true,
-            first_offset: bytes.start,
             report_lines: options
                 .report_lines(0)
                 .filter(|_| bytes.end >= planned.bytes),
+            ..Self::from_split(planned, reader, bytes.start)
         })
     }
 }

@@ -62,7 +62,6 @@ pub(crate) fn run(attempt: &Attempt<'_>, work: &PlanWork) -> Result<Outcome, Fau
     });
     let listed = listed?;
     let left_out = LeftOut::sum(&listed);
-    left_out.tell_hidden(attempt.grant);
     check_listing(attempt, &left_out)?;
     absences.add_inputs(&listed);
     absences.report(attempt)?;

@@ -18,7 +18,7 @@ use super::staged_program;
 use crate::attempt::times::Times;
 use crate::attempt::{Attempt, Fault};
 use crate::inputs::fingerprint::input_fingerprint;
-use crate::inputs::listing::{LeftOut, Listed, all_files, list_earlier_output, list_inputs};
+use crate::inputs::listing::{Listed, all_files, list_earlier_output, list_inputs};
 use crate::inputs::whole::whole_input;
 use crate::outputs::dataset::store_broadcast;
 use crate::outputs::delta::{begin_load, inspect_table, reads_no_input};
@@ -118,7 +118,6 @@ fn list_tables(
         None => list_inputs(attempt, attempt.step, &work.datasets)?,
         Some(written) => vec![list_earlier_output(attempt, written)?],
     };
-    LeftOut::sum(&listed).tell_hidden(attempt.grant);
     let mut absences = Absences::from_output(attempt);
     absences.add_inputs(&listed);
     absences.report(attempt)?;

@@ -7,7 +7,9 @@
 mod asked;
 mod oracle;
 
-use vivat_engine::log::{AccessLog, Field, Line, LogLine, Request, Times, typical_url};
+use vivat_engine::log::{
+    AccessLog, Field, Line, LogLine, Request, Times, is_half_line, typical_url,
+};
 use vivat_engine::program::entry::{Built, Format, ProgramEntry, Steps, built};
 use vivat_engine::program::parameters::{
     ParameterError, ParameterKind, ParameterSpec, Parameters, flag, text,
@@ -142,6 +144,7 @@ impl Program for UrlCount {
             log: AccessLog::new(context.split_offset, b""),
             not_log_lines: context.counter(NOT_LOG_LINES)?,
             passed_over: context.passed_over(PassedOver::NoLogLine),
+            cut_off: context.passed_over(PassedOver::CutOff),
         })
     }
 
@@ -167,6 +170,18 @@ struct ReadLines<'t> {
     log: AccessLog,
     not_log_lines: Counter,
     passed_over: Tally,
+    cut_off: Tally,
+}
+
+impl ReadLines<'_> {
+    /// Returns true for the last block of a file that ends within a line. It has only that line.
+    fn is_cut_off(&mut self, block: &Block<'_>) -> bool {
+        if block.offset == 0 || block.bytes.contains(&b'\n') {
+            return false;
+        }
+        let is_match = !matches!(self.log.read(block.bytes), Ok(Line::Other));
+        is_half_line(block.bytes, is_match)
+    }
 }
 
 /// Counts requests.
@@ -237,6 +252,10 @@ impl Mapper<Vec<u8>, Sums> for ReadLines<'_> {
         block: &Block<'_>,
         emit: &mut E,
     ) -> Result<u64, ProgramError> {
+        if self.is_cut_off(block) {
+            self.cut_off.add(block.offset);
+            return Ok(1);
+        }
         let program = self.requests.program;
         let reads_urls_alone = program.reads_urls_alone();
         let mut records = 0;
