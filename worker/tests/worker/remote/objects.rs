@@ -72,9 +72,9 @@ fn globs_directories_and_names_are_listed_as_a_shell_would() {
 }
 
 #[test]
-fn odd_names_block_no_others_below_the_same_prefix() {
+fn odd_names_fail_only_the_inputs_that_mean_them() {
     with_store(
-        "objects::odd_names_block_no_others_below_the_same_prefix",
+        "objects::odd_names_fail_only_the_inputs_that_mean_them",
         async |store| {
             let names = ["a.txt", "b/c.txt", "z.txt"];
             for name in names {
@@ -90,8 +90,12 @@ fn odd_names_block_no_others_below_the_same_prefix() {
                 let names = listed.into_iter().map(|file| file.path[start..].to_owned());
                 names.collect::<Vec<_>>()
             };
-            assert_eq!(of(1, "in/").await, names);
-            assert_eq!(of(2, "in/*.txt").await, ["a.txt", "z.txt"]);
+            assert_eq!(of(1, "in/**/?.txt").await, names);
+            assert_eq!(of(2, "in/?.txt").await, ["a.txt", "z.txt"]);
+            for (job, key) in [(3, "in/"), (4, "in/*.txt")] {
+                let cause = bench.files(job, &[&url(key)]).await.unwrap_err();
+                assert_matches!(cause, FailureCause::InvalidInput { .. });
+            }
         },
     );
 }
