@@ -57,14 +57,13 @@ pub enum Feature {
     Restores,
     /// It takes several columns for `--newest-by`.
     NewestColumns,
-    /// It keeps the names of inputs from running as code in Python, awk, Perl, Ruby and Node.js.
-    GuardedScripts,
-    /// Its loads store no values in a ledger, and its vacuums remove those of earlier loads.
-    CleanLedgers,
+    /// It neither leaks, loses nor doubles data where release 0.7.0 did: in `each`, with `--reuse`,
+    /// and in Delta tables.
+    SafeDefaults,
 }
 
 impl Feature {
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 16] = [
         Self::CombinedFiles,
         Self::Tickets,
         Self::KeptTasks,
@@ -80,8 +79,7 @@ impl Feature {
         Self::Merges,
         Self::Restores,
         Self::NewestColumns,
-        Self::GuardedScripts,
-        Self::CleanLedgers,
+        Self::SafeDefaults,
     ];
 
     fn word(self) -> &'static str {
@@ -101,8 +99,7 @@ impl Feature {
             Self::Merges => "merges",
             Self::Restores => "restores",
             Self::NewestColumns => "newest-columns",
-            Self::GuardedScripts => "guarded-scripts",
-            Self::CleanLedgers => "clean-ledgers",
+            Self::SafeDefaults => "safe-defaults",
         }
     }
 
@@ -122,10 +119,11 @@ impl Feature {
             Self::NewestColumns => TableOutput::from_step(step)
                 .and_then(|table| table.merge?.newest_by)
                 .is_some_and(|names| names.contains(',')),
-            Self::GuardedScripts => may_fill_script(step),
-            Self::CleanLedgers => TableOutput::from_step(step).is_some_and(|table| {
-                table.only_new.is_some() || table.operation == Some(Operation::Vacuum)
-            }),
+            Self::SafeDefaults => {
+                step.program == EACH_PROGRAM
+                    || task_settings::has(step, task_settings::REUSE)
+                    || TableOutput::from_step(step).is_some_and(|table| table.is_delta)
+            }
             Self::SingleWriter => {
                 step.program == query::PROGRAM
                     && step.has_stages()
@@ -141,15 +139,6 @@ impl Feature {
             | Self::Absences => false,
         }
     }
-}
-
-/// Returns true if a command of `each` has both an interpreter and an input's name.
-fn may_fill_script(step: &StepSpec) -> bool {
-    let command = step.parameters.get("command").map_or("", String::as_str);
-    let has_any = |words: &[&str]| words.iter().any(|word| command.contains(word));
-    step.program == EACH_PROGRAM
-        && has_any(&["{}", "{name}", "{stem}"])
-        && has_any(&["awk", "node", "perl", "pypy", "python", "ruby"])
 }
 
 /// Adds what a worker of this release can do to its labels.
@@ -225,13 +214,11 @@ impl<'l> Features<'l> {
             && (step.kind() != StepKind::Query || self.has_word(&step.program))
     }
 
-    /// Returns false if the worker would run the step with a leak that a later release has closed.
+    /// Returns false if the worker would run the step with a fault that a later release has mended.
     /// It cannot refuse such a step, because nothing in it is new to the worker.
     #[must_use]
     pub fn is_safe_for(self, step: &StepSpec) -> bool {
-        [Feature::GuardedScripts, Feature::CleanLedgers]
-            .into_iter()
-            .all(|feature| self.has(feature) || !feature.is_needed_by(step))
+        self.has(Feature::SafeDefaults) || !Feature::SafeDefaults.is_needed_by(step)
     }
 
     fn has_word(self, word: &str) -> bool {
@@ -274,16 +261,24 @@ mod tests {
     }
 
     #[test]
-    fn worker_without_the_guard_does_not_know_a_script_with_a_name() {
+    fn older_worker_is_not_safe_for_each_or_a_delta_table() {
         let older = BTreeMap::from([(RELEASE_LABEL.to_owned(), "0.7.0".to_owned())]);
         let mut own = BTreeMap::new();
         announce(&mut own);
-        for (command, expected) in [("awk '{name}'", [false, true]), ("wc {}", [true; 2])] {
-            let mut step = StepSpec::once(EACH_PROGRAM, 1);
+        let query_into = |format: &str| {
+            let mut step = StepSpec::once(query::PROGRAM, 0);
             step.parameters
-                .insert("command".to_owned(), command.to_owned());
-            let knows = |labels| Features::from_labels(labels).knows_settings(&step);
-            assert_eq!([knows(&older), knows(&own)], expected, "{command}");
+                .insert(query::PARTS_FORMAT.to_owned(), format.to_owned());
+            step
+        };
+        for (step, expected) in [
+            (StepSpec::once(EACH_PROGRAM, 1), [false, true]),
+            (query_into("delta"), [false, true]),
+            (query_into("parquet"), [true; 2]),
+            (StepSpec::once("sort", 1), [true; 2]),
+        ] {
+            let is_safe = |labels| Features::from_labels(labels).is_safe_for(&step);
+            assert_eq!([is_safe(&older), is_safe(&own)], expected, "{step:?}");
         }
     }
 }
