@@ -125,6 +125,14 @@ def test_code_becomes_a_number_only_if_the_query_says_so(name: str, text: str) -
     assert column("zip") == [1067, 80331]
 
 
+def test_january_follows_december_in_a_column_of_numbers() -> None:
+    for month, day in [("12", "31"), ("01", "01")]:
+        Path(f"feed/month={month}").mkdir()
+        Path(f"feed/month={month}/1.csv").write_text(f"order_day\n{day}\n")
+        write("from feed", *LOAD, "--append")
+    assert (column("month"), column("order_day")) == ([1, 12], [1, 31])
+
+
 @pytest.mark.parametrize(
     ("first", "later", "code"), [("42", "0042", 1), ("250.1", "250.10", 2), slow("1200", "12E2", 2)]
 )

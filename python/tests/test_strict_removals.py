@@ -127,7 +127,7 @@ def test_bad_records_of_all_files_count_against_the_limit() -> None:
 
 def test_quiet_removal_prints_the_line_that_undoes_it() -> None:
     assert quiet("delete from 'lake' where n = 9") == ""
-    count, undo = quiet("delete from t where n < 3", "--table=t=lake").splitlines()
+    count, undo = quiet("delete from t where n < 3", "--table=t=lake").split("; to undo it: ")
     assert count == "version 1 removes 2 rows"
     quiet(shlex.split(undo)[-1])
     assert removed() == set()

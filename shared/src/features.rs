@@ -58,7 +58,7 @@ pub enum Feature {
     /// It takes several columns for `--newest-by`.
     NewestColumns,
     /// It neither leaks, loses nor doubles data where release 0.7.0 did: in `each`, with `--reuse`,
-    /// and in Delta tables.
+    /// and in Delta tables. Its `validate-sort` fails for an unsorted file.
     SafeDefaults,
 }
 
@@ -120,7 +120,7 @@ impl Feature {
                 .and_then(|table| table.merge?.newest_by)
                 .is_some_and(|names| names.contains(',')),
             Self::SafeDefaults => {
-                step.program == EACH_PROGRAM
+                [EACH_PROGRAM, "validate-sort"].contains(&step.program.as_str())
                     || task_settings::has(step, task_settings::REUSE)
                     || TableOutput::from_step(step).is_some_and(|table| table.is_delta)
             }

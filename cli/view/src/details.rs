@@ -130,7 +130,17 @@ fn load_remarks(job: &JobView) -> Vec<Remark> {
 
 fn source_remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = Vec::new();
-    for WidenedColumn { name, file, change } in job.details.all() {
+    for column in job.details.all() {
+        let WidenedColumn {
+            name,
+            file,
+            change,
+            is_within,
+        } = column;
+        // A new field explains a failure. After a success, the receipt names it.
+        if is_within && job.state == JobState::Succeeded {
+            continue;
+        }
         let text = format!("{file} changes column `{name}` {change}");
         remarks.push(Remark::new("widened-column", text));
     }

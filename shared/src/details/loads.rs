@@ -45,6 +45,9 @@ pub struct WidenedColumn {
     /// The old and the new type, in words.
     #[prost(string, tag = "3")]
     pub change: String,
+    /// Only fields within the column have changed, or are new.
+    #[prost(bool, tag = "4")]
+    pub is_within: bool,
 }
 
 impl Detail for WidenedColumn {

@@ -113,7 +113,7 @@ impl Cast<'_> {
         column: &ArrayRef,
         add: fn(&mut DeclaredColumn, Option<&[u8]>) -> bool,
     ) -> Result<ArrayRef> {
-        let parsed = DeclaredColumn::new(self.to);
+        let parsed = DeclaredColumn::new(self.path, self.to);
         let mut parsed = parsed.ok_or_else(|| self.other_type(column.data_type()))?;
         for text in &texts(column, false).map_err(|error| self.failed(&error))? {
             if !add(&mut parsed, text.map(str::as_bytes)) {

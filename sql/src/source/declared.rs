@@ -39,7 +39,7 @@ pub(super) fn with_declared(guessed: &Schema, declared: &[Field]) -> Schema {
             let keeps_tag = TextTag::from_field(own).is_some_and(|tag| !tag.is_undecided());
             return (!keeps_tag).then_some(field);
         }
-        DeclaredColumn::new(data_type).map(|_| field.with_metadata([(DECLARED, "")]))
+        DeclaredColumn::new(field.name(), data_type).map(|_| field.with_metadata([(DECLARED, "")]))
     };
     let fields = guessed.fields().iter();
     let fields = fields.map(|own| field(own).map_or_else(|| own.clone(), Arc::new));
@@ -97,11 +97,13 @@ enum Builder {
 pub(crate) struct DeclaredColumn {
     builder: Builder,
     data_type: DataType,
+    /// Its name shows that `01` is a number, and no code.
+    is_part_of_time: bool,
 }
 
 impl DeclaredColumn {
     /// Returns `None` if texts cannot be parsed as this type, or need no parsing.
-    pub(crate) fn new(data_type: &DataType) -> Option<Self> {
+    pub(crate) fn new(name: &str, data_type: &DataType) -> Option<Self> {
         let integers = |max: i64| Builder::Integers(Int64Builder::new(), max);
         let builder = match *data_type {
             DataType::Int8 => integers(i8::MAX.into()),
@@ -121,14 +123,20 @@ impl DeclaredColumn {
             DataType::Boolean => Builder::Booleans(BooleanBuilder::new()),
             _ => return None,
         };
-        let data_type = data_type.clone();
-        Some(Self { builder, data_type })
+        Some(Self {
+            builder,
+            data_type: data_type.clone(),
+            is_part_of_time: is_part_of_time(name),
+        })
     }
 
     /// Returns `None` unless a plan has [declared](with_declared) the column's type.
     pub(super) fn from_field(field: &Field) -> Option<Self> {
         let is_declared = field.metadata().contains_key(DECLARED);
-        Self::new(field.data_type()).filter(|_| is_declared)
+        if !is_declared {
+            return None;
+        }
+        Self::new(field.name(), field.data_type())
     }
 
     /// Adds a field of a table. An empty one is missing, and so is `NA`. Returns false if it has
@@ -155,7 +163,8 @@ impl DeclaredColumn {
         }
 
         let data_type = &self.data_type;
-        if data_type.is_numeric() && text.is_some_and(is_code) {
+        let is_padded = self.is_part_of_time && matches!(text, Some([b'0', _]));
+        if data_type.is_numeric() && text.is_some_and(is_code) && !is_padded {
             return false;
         }
         match &mut self.builder {
@@ -184,6 +193,15 @@ impl DeclaredColumn {
         };
         cast(&values, &self.data_type)
     }
+}
+
+/// Returns true for a name like `month` or `order_day`. A table that began with `month=12/` must
+/// take `month=01/`.
+fn is_part_of_time(name: &str) -> bool {
+    let word = name.rsplit(['_', '.', ' ']).next().unwrap_or(name);
+    "month week day hour minute second mm dd hh"
+        .split(' ')
+        .any(|part| part.eq_ignore_ascii_case(word))
 }
 
 /// Returns true for a text like `01067` or `+49`, which a number would change. Queries read it as a

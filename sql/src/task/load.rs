@@ -103,6 +103,7 @@ impl LoadPlan<'_> {
                 name: name.clone(),
                 file,
                 change,
+                is_within: column.now.data_type().is_nested(),
             });
         }
         Ok(widened)

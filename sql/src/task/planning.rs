@@ -403,7 +403,10 @@ impl Planner<'_> {
     /// Adds to a query's mistake which files of a load have changed its types.
     fn with_widened_columns(&self, mut error: EngineError) -> Result<EngineError, EngineError> {
         if let (Some(load), EngineError::Parameter { detail, .. }) = (self.load()?, &mut error) {
-            for WidenedColumn { name, file, change } in load.widened_columns()? {
+            for WidenedColumn {
+                name, file, change, ..
+            } in load.widened_columns()?
+            {
                 *detail = format!("{detail}\n{file} changes column `{name}` {change}");
             }
         }
