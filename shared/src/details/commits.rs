@@ -55,19 +55,6 @@ impl Detail for AddedColumn {
     }
 }
 
-/// `--overwrite-schema` has left a table without its partitions.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct DroppedPartitions {
-    /// Their columns, with commas.
-    #[prost(string, tag = "1")]
-    pub columns: String,
-}
-
-impl Detail for DroppedPartitions {
-    const KIND: &'static str = "dropped-partitions";
-    const RULE: Rule = Rule::ONE;
-}
-
 /// The `--key` of a job without a cluster. No master outlives that job, so its table remembers it.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct TableKey {

@@ -20,19 +20,6 @@ impl Detail for LoadFiles {
     const RULE: Rule = Rule::ONE;
 }
 
-/// The new files that a job with `--reload` leaves for the next load.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct WaitingFiles {
-    /// How many.
-    #[prost(uint64, tag = "1")]
-    pub count: u64,
-}
-
-impl Detail for WaitingFiles {
-    const KIND: &'static str = "waiting-files";
-    const RULE: Rule = Rule::ONE;
-}
-
 /// A column of a load's source that has another type than in the loads before.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct WidenedColumn {

@@ -18,7 +18,7 @@ use serde::Deserialize;
 use vivat_engine::deleted_keys::{self, KeyChange};
 use vivat_engine::delta_log::{self, AddedFile, Commit, DeltaLog, Removes, RivalChange};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{Details, DroppedPartitions, LoadStart, RepeatedKey, TableCommit};
+use vivat_shared::details::{Details, LoadStart, RepeatedKey, TableCommit};
 use vivat_shared::query::{PROGRAM, RELOAD};
 use vivat_shared::shown::{shown, thousands};
 
@@ -440,11 +440,6 @@ impl DeltaTable {
 
         if self.output.adds_columns {
             details.extend(before.add_columns(&commit.definition)?);
-        }
-        if commit.definition.partition_by.is_empty() && !before.partition_by.is_empty() {
-            details.add(&DroppedPartitions {
-                columns: before.partition_by.join(","),
-            });
         }
         Ok(details)
     }

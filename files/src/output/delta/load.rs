@@ -6,7 +6,7 @@ use vivat_engine::deleted_keys::SeenList;
 use vivat_engine::delta_log::{self, DeltaLog, TableFolder};
 use vivat_engine::{NewFiles, Target};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{Details, LoadStart};
+use vivat_shared::details::LoadStart;
 use vivat_shared::shown::shown;
 use vivat_shared::table_output::Operation;
 
@@ -146,12 +146,12 @@ impl DeltaTable {
 }
 
 impl Load {
-    /// Ends the listing of a load, and returns what the user must know.
+    /// Ends the listing of a load.
     ///
     /// # Errors
     ///
     /// The load could double or lose rows, or `--reload` names no file.
-    pub fn check_listing(&mut self) -> Result<Details, FailureCause> {
+    pub fn check_listing(&mut self) -> Result<(), FailureCause> {
         if self.files.doubts_table() {
             self.forget_gap_without_rows()?;
         }

@@ -9,7 +9,6 @@ use vivat_engine::{
 };
 use vivat_shared::attempt::InputOrigin;
 use vivat_shared::cause::FailureCause;
-use vivat_shared::details::{Details, WaitingFiles};
 use vivat_shared::table_output::TableOutput;
 
 use super::DeltaTable;
@@ -53,8 +52,6 @@ pub struct LoadedFiles {
     pub(super) moves: HashMap<String, String>,
     /// The ledger is worth a commit even without new files.
     pub(super) must_be_recorded: bool,
-    /// How many new files a reload leaves for the next load.
-    waiting: u64,
     /// The first changed file. Its advice needs the whole listing.
     pub(super) changed: Option<Refusal>,
     /// The files that `--yes` would load.
@@ -177,8 +174,6 @@ impl LoadedFiles {
         }
         if !is_named && self.chain.file(path).is_some() {
             self.counts.loaded += 1;
-        } else if !is_named {
-            self.waiting += 1;
         }
         Ok(is_named)
     }
@@ -204,8 +199,8 @@ impl LoadedFiles {
         }
     }
 
-    /// Ends the listing, and returns what the user must know.
-    pub(super) fn check_listing(&mut self) -> Result<Details, FailureCause> {
+    /// Ends the listing, and refuses a load that could double or lose rows.
+    pub(super) fn check_listing(&mut self) -> Result<(), FailureCause> {
         if let Some(reload) = self.reloads.iter().find(|reload| !reload.has_matched) {
             return Err(FailureCause::InvalidInput {
                 path: reload.input.clone(),
@@ -236,13 +231,7 @@ impl LoadedFiles {
         }
 
         self.must_be_recorded |= gap.is_some() && self.output.is_confirmed && !self.overwrites;
-        let mut details = Details::default();
-        if self.waiting > 0 {
-            details.add(&WaitingFiles {
-                count: self.waiting,
-            });
-        }
-        Ok(details)
+        Ok(())
     }
 
     /// Counts the loaded files that an overwrite would not read, also under another name.

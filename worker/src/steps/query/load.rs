@@ -132,9 +132,8 @@ fn keep_new_files(
         input.files.retain(|_| are_new.next() == Some(true));
     }
 
-    let details = load.check_listing();
-    let details = details.map_err(|cause| attempt.unless_stopped(cause))?;
-    attempt.grant.tell_all(&details);
+    load.check_listing()
+        .map_err(|cause| attempt.unless_stopped(cause))?;
     if let Some(files) = load.target().files {
         attempt.grant.tell(&LoadFiles {
             new: files.new,
