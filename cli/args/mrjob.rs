@@ -128,6 +128,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
+    use crate::args::amounts::Reducers;
     use crate::args::{Cli, Command};
 
     fn args(words: &[&str]) -> MrjobArgs {
@@ -143,7 +144,7 @@ mod tests {
         assert_eq!(args.script, "s.py");
         assert_eq!(args.inputs, ["a", "b"]);
         assert_eq!(args.arguments, ["--top", "3", "c"]);
-        assert_eq!(args.job.reducers.count(), 2);
+        assert_eq!(args.job.reducers, Some(Reducers::Count(2)));
     }
 
     #[test]

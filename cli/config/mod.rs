@@ -356,6 +356,7 @@ mod tests {
 
     use super::environment;
     use super::*;
+    use crate::args::amounts::Reducers;
     use crate::args::{Cli, Command as Parsed};
 
     fn read(text: &str) -> Result<ConfigFile, Failure> {
@@ -365,12 +366,12 @@ mod tests {
         load(&path, true, &environment::name_all(Cli::command()))
     }
 
-    fn reducers(text: &str, words: &[&str]) -> u32 {
+    fn reducers(text: &str, words: &[&str]) -> Option<u32> {
         let file = read(text).unwrap();
         let grammar = inject(environment::name_all(Cli::command()), &file);
         let matches = grammar.try_get_matches_from(words).unwrap();
         match Cli::from_arg_matches(&matches).unwrap().command {
-            Parsed::Run(args) => args.job.reducers.count(),
+            Parsed::Run(args) => args.job.reducers.map(Reducers::count),
             other => panic!("{other:?}"),
         }
     }
@@ -378,16 +379,16 @@ mod tests {
     #[test]
     fn flag_overrides_the_file_and_the_file_overrides_the_default() {
         let words = ["vivat", "run", "grep", "a.txt"];
-        assert_eq!(reducers("", &words), 4);
-        assert_eq!(reducers("[run]\nreducers = 7\n", &words), 7);
+        assert_eq!(reducers("", &words), None);
+        assert_eq!(reducers("[run]\nreducers = 7\n", &words), Some(7));
         let typed = [&words[..], &["--reducers", "9"]].concat();
-        assert_eq!(reducers("[run]\nreducers = 7\n", &typed), 9);
+        assert_eq!(reducers("[run]\nreducers = 7\n", &typed), Some(9));
     }
 
     #[test]
     fn table_of_another_command_changes_nothing() {
         let words = ["vivat", "run", "grep", "a.txt"];
-        assert_eq!(reducers("[submit]\nreducers = 7\n", &words), 4);
+        assert_eq!(reducers("[submit]\nreducers = 7\n", &words), None);
     }
 
     #[test]

@@ -55,7 +55,15 @@ VERSION_COLUMNS = {
 INPUTS = ["only new", "archived", "whole feed"]
 OPTIONS = ["ties", "partitions", "many tasks", "many deletes"]
 FEED_HABITS = ["hold_back", "send_late", "send_twice", "copy", "touch", "type_again"]
-TABLE_HABITS = ["restore", "foreign_restore", "optimize", "delete", "rewrite", "widen", "start_over"]
+TABLE_HABITS = [
+    "restore",
+    "foreign_restore",
+    "optimize",
+    "delete",
+    "rewrite",
+    "widen",
+    "start_over",
+]
 VACUUM_HABITS = ["vacuum", "foreign_vacuum", "wait_weeks", "wait_months"]
 HABITS = [*FEED_HABITS, *TABLE_HABITS, *VACUUM_HABITS]
 INGREDIENTS = [*KEY_COLUMNS, *VERSION_COLUMNS, *INPUTS, *OPTIONS, *HABITS]
