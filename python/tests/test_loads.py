@@ -18,6 +18,7 @@ import pytest
 from conftest import ROOT
 from deltalake import DeltaTable, write_deltalake
 from distant_store import Answer, DistantStore, error
+from pyarrow import parquet
 
 import vivat
 from vivat._client.command import binary
@@ -399,6 +400,50 @@ def test_equal_files_load_in_a_series_or_with_yes_and_headers_always() -> None:
         Path(f"raw/{name}.csv").write_text(text)
         says(load(how=f"--append {how}"), code, "add --yes" if code else "1 new file")
     assert loaded() == [1, 1, 1]
+
+
+@pytest.mark.parametrize("numbers", [("1", "2"), ("001", "002")])
+def test_next_export_with_equal_rows_is_no_rotated_log(numbers: tuple[str, str]) -> None:
+    for number in numbers:
+        export = Path(f"raw/stock.{number}")
+        export.write_text("n,m\n1,2\n")
+        says(load("raw/*", how="--append --format=csv"), 0, "1 new file")
+        export.unlink()
+    assert loaded() == [1, 1]
+
+
+def test_equal_file_in_the_place_of_a_rotated_one_is_not_skipped() -> None:
+    arrive(1)
+    says(load("raw/*"), 0, "1 new file")
+    Path("raw/1.csv").rename("raw/1.csv.1")
+    arrive(1)
+    says(load("raw/*"), 1, "add --yes")
+    says(load("raw/*", how="--append --yes"), 0, "1 new file")
+    assert loaded() == [1, 1]
+
+
+def test_equal_parquet_loads_without_a_question_only_if_it_has_no_rows() -> None:
+    for name, rows, code in [("a", [1], 0), ("b", [], 0), ("c", [], 0), ("d", [1], 1)]:
+        table = pyarrow.table({"n": pyarrow.array(rows, "int64")})
+        parquet.write_table(table, f"raw/{name}.parquet")
+        says(load("raw/*"), code, "add --yes" if code else "1 new file")
+    assert loaded() == [1]
+
+
+def test_first_load_reads_the_files_of_a_trial_whose_rows_were_deleted() -> None:
+    arrive(1)
+    vivat.write_sql("select cast(n as bigint) as n from 'raw/*.csv'", "lake", "delta")
+    vivat.execute("delete from 'lake'")
+    says(load(), 0, "1 new file")
+    says(load(), 0, "no new files")
+    assert loaded() == [1]
+
+
+def test_number_with_a_plus_and_places_is_no_code() -> None:
+    for name, number in [("1", "-1.5"), ("2", "+0.5")]:
+        Path(f"raw/{name}.csv").write_text(f"n\n{number}\n")
+        says(load(), 0, "1 new file")
+    assert loaded() == [-1.5, 0.5]
 
 
 def test_large_file_is_known_in_another_compression_and_after_a_rotation() -> None:

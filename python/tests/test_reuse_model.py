@@ -101,6 +101,7 @@ class Project:
         # The inputs that have a record, and those of them that must not run again.
         self.known: set[str] = set()
         self.fresh: set[str] = set()
+        self.renamed: set[str] = set()
         self.last = Line()
         self.serial = self.version = 0
         self.unmounted: tuple[str, Path] | None = None
@@ -162,6 +163,7 @@ class Project:
     def rename(self, random: Random) -> None:
         path = self.some_input(random)
         (self.home / path).rename(self.home / self.new_name(os.path.dirname(path)))
+        self.renamed.add(path)
 
     def delete(self, random: Random) -> None:
         (self.home / self.some_input(random)).unlink()
@@ -292,6 +294,11 @@ class Project:
                 self.expected.pop(result_of(path), None)
                 self.known.remove(path)
                 self.fresh.discard(path)
+        # A run that meets the file under its new name drops the result of the old one.
+        for path in self.renamed & self.known:
+            if result_of(path) not in found:
+                self.expected.pop(result_of(path), None)
+                self.known.remove(path)
         for path in named:
             self.expected[result_of(path)] = f"{self.version} ".encode() + inputs[path]
         self.compare(found, line)
@@ -386,3 +393,12 @@ def test_output_has_the_results_of_the_model_whatever_happens_between_runs() -> 
     if len(seeds) >= len(GATE_SEEDS):
         outcomes = ["kept: in an empty folder", "dropped: gone", "runs with nothing to do"]
         assert [name for name in [*CHANGES, *RUNS, *COMMANDS, *outcomes] if not counts[name]] == []
+
+
+def test_input_that_moves_out_of_its_folder_has_its_result_once(tmp_path: Path) -> None:
+    project = Project(tmp_path, next(iter(COMMANDS)), Counter())
+    project.run(Line())
+    [moved] = (project.home / "in/y").iterdir()
+    moved.rename(project.home / "in/x/done.txt")
+    assert project.start(Line(), project.command).returncode == 0
+    assert set(project.results()) == set(map(result_of, project.inputs()))

@@ -11,6 +11,7 @@ use vivat_shared::dataset::is_contained;
 
 use super::earlier::has_same_bytes;
 use super::scope::{Base, Listing, Scope, without_dots};
+use super::stamp::inode_of;
 use super::{Earlier, Input};
 use crate::results::Record;
 
@@ -64,7 +65,7 @@ impl Earlier {
             return Ok(Others::default());
         }
 
-        let known = self.recognise(inputs);
+        let known = self.recognize(inputs);
         let staying = self.find_staying(inputs, &known, listing);
         self.restore_names(inputs, &known, !staying.is_empty());
         let after_last = self.firsts().map(|record| record.number + 1).max();
@@ -85,10 +86,17 @@ impl Earlier {
             .iter()
             .map(|input| (input.name.as_str(), &**input))
             .collect();
+        let by_inode: HashMap<&str, &Input> = inputs
+            .iter()
+            .filter_map(|input| Some((inode_of(input.stamp.as_deref()?)?, &**input)))
+            .collect();
         for (input, is_gone) in staying {
             let candidates = self.records.remove(&input).unwrap_or_default();
             for candidate in candidates.into_iter().filter(|known| known.is_committed) {
                 let mut record = candidate.record;
+                if is_gone && has_new_name(&record, &by_inode) {
+                    continue;
+                }
                 record.gives_way = is_gone || is_succeeded(&record, &by_name, &listing.output);
                 self.keep_other(&mut record)?;
                 if !record.gives_way || !record.files.is_empty() {
@@ -123,7 +131,7 @@ impl Earlier {
     }
 
     /// Finds the record of each input. No record serves two.
-    fn recognise(&self, inputs: &[&mut Input]) -> Vec<Option<Known<'_>>> {
+    fn recognize(&self, inputs: &[&mut Input]) -> Vec<Option<Known<'_>>> {
         let mut known = Vec::with_capacity(inputs.len());
         let mut taken = HashSet::new();
         for input in inputs {
@@ -249,6 +257,15 @@ fn is_elsewhere(record: &Record, input: &Input) -> bool {
         && input
             .path_hash()
             .is_some_and(|hash| record.path_hash != Some(hash))
+}
+
+/// Returns true if a record's file is an input of the job under another name, as after
+/// `mv new/a done/`. Its results would then be there twice.
+fn has_new_name(record: &Record, by_inode: &HashMap<&str, &Input>) -> bool {
+    let inode = record.stamp.as_deref().and_then(inode_of);
+    inode
+        .and_then(|inode| by_inode.get(inode))
+        .is_some_and(|input| record.bytes == input.file.bytes && input.has_version(&record.version))
 }
 
 /// Returns true if an input of the job takes the place of a record's: it is a copy of that file

@@ -52,6 +52,10 @@ fn stamp(file: &Metadata) -> String {
     format!("{}:{}.{}", file.ino(), file.ctime(), file.ctime_nsec())
 }
 
+pub(super) fn inode_of(stamp: &str) -> Option<&str> {
+    stamp.split_once(':').map(|(inode, _time)| inode)
+}
+
 fn time_of(stamp: &str) -> Option<&str> {
     stamp.split_once(':').map(|(_inode, time)| time)
 }

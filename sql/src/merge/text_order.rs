@@ -11,6 +11,9 @@ use vivat_shared::shown::shown;
 use super::newest::NewestColumn;
 use super::written_times::compare_times;
 
+/// A shorter text like `12e3` is more likely a number, unless it begins with a zero.
+const HEX_DIGITS_MIN: usize = 8;
+
 /// Fails if their order would be a guess.
 pub(super) fn compare_texts(column: &NewestColumn, texts: [&str; 2]) -> Result<Ordering> {
     let name = column.field.name();
@@ -20,6 +23,10 @@ pub(super) fn compare_texts(column: &NewestColumn, texts: [&str; 2]) -> Result<O
             return Ok(texts[0].cmp(texts[1]));
         }
         return Ok(compare_digits(texts));
+    }
+    if are_hex_of_one_width(texts) {
+        let [one, other] = texts.map(str::to_ascii_uppercase);
+        return Ok(one.cmp(&other));
     }
     if let [Some(one), Some(other)] = texts.map(|text| Moment::iso(text.as_bytes())) {
         return Ok(one.elapsed().cmp(&other.elapsed()));
@@ -44,6 +51,15 @@ pub(super) fn compare_texts(column: &NewestColumn, texts: [&str; 2]) -> Result<O
 
 fn are_digits(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns true for counters like SQL Server's `00000000000007E9`, whose `E` is no exponent.
+fn are_hex_of_one_width(texts: [&str; 2]) -> bool {
+    texts[0].len() == texts[1].len()
+        && texts.iter().all(|text| {
+            (text.len() >= HEX_DIGITS_MIN || text.starts_with('0'))
+                && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+        })
 }
 
 fn begins_with_date(digits: &str) -> bool {
@@ -182,6 +198,9 @@ mod tests {
             ["0/FFFFFF", "0/1000000"],
             ["0/FFFFFFFF", "1/0"],
             ["0xff", "0x100"],
+            ["00000000000007E9", "0000000000000800"],
+            ["0799", "07E1"],
+            ["9e2", "1e3"],
             ["bin.999999", "bin.1000000"],
             ["1767261600000-9", "1767261600000-10"],
             ["Mon 10:00:00.25 CET", "Mon 10:00:00.5 CET"],

@@ -207,10 +207,11 @@ fn is_part_of_time(name: &str) -> bool {
 /// Returns true for a text like `01067` or `+49`, which a number would change. Queries read it as a
 /// text, too.
 fn is_code(text: &[u8]) -> bool {
-    matches!(
-        text,
-        [b'+', b'0'..=b'9' | b'.', ..] | [b'0', b'0'..=b'9', ..] | [b'-', b'0', b'0'..=b'9', ..]
-    )
+    match text {
+        [b'+', digits @ ..] => digits.iter().all(u8::is_ascii_digit),
+        [b'0', b'0'..=b'9', ..] | [b'-', b'0', b'0'..=b'9', ..] => true,
+        _ => false,
+    }
 }
 
 /// Reads a number in units of its last place, unless it has more places than that.

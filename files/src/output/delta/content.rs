@@ -4,8 +4,10 @@
 //! if its name or its time suggests that it was loaded.
 
 use serde::{Deserialize, Serialize};
-use vivat_engine::{EngineError, WholeFile};
+use vivat_engine::{EngineError, FileSplit, Rows, WholeFile};
+use vivat_mapreduce::CsvFields;
 use vivat_shared::job::is_url;
+use vivat_shared::reading::{Reading, TableFormat};
 
 use super::cut_off::checksum;
 use super::ledger::LoadedFile;
@@ -67,8 +69,13 @@ fn chunk_bytes(left: u64) -> usize {
     usize::try_from(left).map_or(CHUNK_BYTES, |left| left.clamp(1, CHUNK_BYTES))
 }
 
-/// Returns true if a file is one line of names, as the export of a day without rows is.
+/// Returns true for the export of a day without rows: one line of names, or empty Parquet.
 pub(super) fn is_only_header(whole: &WholeFile) -> Result<bool, EngineError> {
+    if let Ok(Some(table @ (TableFormat::Parquet | TableFormat::Arrow))) =
+        whole.format(&Reading::default())
+    {
+        return lacks_rows(whole, table);
+    }
     let mut text = Vec::new();
     let is_whole = read_unpacked(whole, HEADER_BYTES_MAX, |chunk| text.extend(chunk))?;
     let line = text.trim_ascii_end();
@@ -76,6 +83,36 @@ pub(super) fn is_only_header(whole: &WholeFile) -> Result<bool, EngineError> {
         .split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'_')
         .any(|word| word.first().is_some_and(u8::is_ascii_digit));
     Ok(is_whole && !has_number && !line.contains(&b'\n') && !line.contains(&b'{'))
+}
+
+fn lacks_rows(whole: &WholeFile, table: TableFormat) -> Result<bool, EngineError> {
+    let split = FileSplit {
+        whole: whole.clone(),
+        range: 0..whole.file.bytes,
+        reading: Reading {
+            table,
+            ..Reading::default()
+        },
+        may_guess: false,
+    };
+    match split.rows(&mut NoRows) {
+        Ok(_) => Ok(true),
+        Err(EngineError::Cancelled) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Ends the reading at the first row.
+struct NoRows;
+
+impl Rows for NoRows {
+    fn header(&mut self, _names: &[Vec<u8>]) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn row(&mut self, _fields: CsvFields<'_>, _offset: u64) -> Result<(), EngineError> {
+        Err(EngineError::Cancelled)
+    }
 }
 
 /// How many bytes of its local inputs a plan may still read for their checksums.
@@ -87,12 +124,12 @@ pub(super) struct Budget {
 
 impl Budget {
     /// That takes a few seconds at most.
-    pub(super) const OF_LOAD: Self = Self {
+    pub(super) const FOR_LOAD: Self = Self {
         stored_bytes: 4 << 30,
         unpacked_bytes: 8 << 20,
     };
     /// Most tables that other jobs write never get a load.
-    pub(super) const OF_WRITE: Self = Self {
+    pub(super) const FOR_WRITE: Self = Self {
         stored_bytes: 64 << 20,
         unpacked_bytes: 2 << 20,
     };

@@ -106,6 +106,15 @@ impl DeltaTable {
             {
                 Ok(Chain::unread(last))
             }
+            // After a trial write whose rows were deleted, the first load must read all files.
+            Ok(chain)
+                if self.reads_only_new()
+                    && chain.history.lacks_loads
+                    && chain.files().next().is_some()
+                    && log.live_files()?.is_empty() =>
+            {
+                Ok(chain.without_files(last))
+            }
             read => read,
         }
     }

@@ -143,7 +143,8 @@ pub(super) struct Chain {
     files: BTreeMap<String, (usize, LoadedFile)>,
     /// What the next ledger will say of the table.
     pub history: History,
-    /// The table's last ledger, if another tool has restored the version of this chain since.
+    /// The table's last ledger, if that does not list the files of this chain, as after another
+    /// tool's restore.
     pub undone: Option<i64>,
     /// Only the id of its last ledger is known.
     pub is_unread: bool,
@@ -193,6 +194,15 @@ impl Chain {
         Self {
             history: History::unknown(),
             ..Self::default()
+        }
+    }
+
+    /// Returns the chain after forgetting its files. `last` is the table's last ledger.
+    pub(super) fn without_files(self, last: i64) -> Self {
+        Self {
+            files: BTreeMap::new(),
+            undone: Some(last),
+            ..self
         }
     }
 

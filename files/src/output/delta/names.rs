@@ -39,10 +39,15 @@ impl<'p> Rotated<'p> {
         }
         let number = suffix
             .strip_prefix('.')
-            .filter(|digits| digits.len() <= ROTATION_DIGITS_MAX)
+            .filter(|digits| digits.len() <= ROTATION_DIGITS_MAX && !is_padded(digits))
             .and_then(|digits| digits.parse().ok());
         Some(Self { live, number })
     }
+}
+
+/// Returns true for a number like `002`, which counts exports and not rotations.
+fn is_padded(digits: &str) -> bool {
+    digits.len() > 1 && digits.starts_with('0')
 }
 
 /// Returns true if a rotation of logs could have renamed `old` to `new`.
@@ -59,14 +64,24 @@ pub(super) fn is_rotation(old: &str, new: &str) -> bool {
 /// Returns true if two paths differ only in numbers, or in the values of folders like `shop=north`.
 /// Such files come from a program, which may well write the same bytes on two days.
 pub(super) fn is_series(one: &str, other: &str) -> bool {
-    fn words(path: &str) -> impl Iterator<Item = &str> {
-        stem(path)
-            .split('/')
-            .map(|part| part.split_once('=').map_or(part, |(column, _)| column))
-            .flat_map(|part| part.split(|letter: char| letter.is_ascii_digit()))
-            .filter(|word| !word.is_empty())
+    stem(one) != stem(other) && shape(one) == shape(other)
+}
+
+/// Returns a path with a zero for each number, and without the values of folders.
+fn shape(path: &str) -> String {
+    let mut shape = String::new();
+    for part in stem(path).split('/') {
+        let name = part.split_once('=').map_or(part, |(column, _)| column);
+        for letter in name.chars() {
+            if !letter.is_ascii_digit() {
+                shape.push(letter);
+            } else if !shape.ends_with('0') {
+                shape.push('0');
+            }
+        }
+        shape.push('/');
     }
-    stem(one) != stem(other) && words(one).eq(words(other))
+    shape
 }
 
 /// Where a file is, seen from a table.
@@ -116,6 +131,7 @@ mod tests {
         }
         assert!(!is_rotation("/a.log-20260130", "/a.log-20260131"));
         assert!(!is_rotation("/in/1", "/in/2"));
+        assert!(!is_rotation("/stock.001", "/stock.002"));
         assert!(!is_rotation("/a.1.csv", "/a.2.csv"));
     }
 
@@ -123,7 +139,13 @@ mod tests {
     fn series_differs_only_in_numbers_and_values_of_folders() {
         assert!(is_series("/in/01-09.csv", "/in/01-10.csv.gz"));
         assert!(is_series("/shop=north/a.csv", "/shop=south/a.csv"));
-        for copy in ["/in/1.csv.gz", "/in/1 (2).csv", "/in/1-2.csv", "/old/1.csv"] {
+        for copy in [
+            "/in/1.csv.gz",
+            "/in/1 (2).csv",
+            "/in/1-2.csv",
+            "/old/1.csv",
+            "/in2/1.csv",
+        ] {
             assert!(!is_series("/in/1.csv", copy), "{copy}");
         }
     }

@@ -135,6 +135,8 @@ struct Suspect<'l> {
     stems: Vec<String>,
     /// The file at its own path comes first.
     related: Vec<&'l LoadedFile>,
+    /// It has a name like `app.log.2`, and a load has read `app.log`.
+    has_live_log: bool,
 }
 
 impl Suspect<'_> {
@@ -143,7 +145,13 @@ impl Suspect<'_> {
     }
 
     fn is_rotation_of(&self, loaded: &LoadedFile) -> bool {
-        self.stems.iter().any(|own| is_rotation(&loaded.path, own))
+        let now = &self.candidate.now;
+        // Without another sign, `stock.2` is the export after `stock.1`. Objects have no times.
+        let is_log = self.has_live_log
+            || Rotated::parse(&loaded.path).is_none()
+            || has_same_time(now, loaded)
+            || is_url(&now.path);
+        is_log && self.stems.iter().any(|own| is_rotation(&loaded.path, own))
     }
 
     fn traits(&self) -> Vec<Trait<'_>> {
@@ -180,7 +188,11 @@ impl<'l> Recognizer<'l> {
 
         // Only now is it known which names a rotation has freed.
         for (finding, suspect) in findings.iter_mut().zip(&suspects) {
-            if matches!(finding, Finding::New) {
+            let path = &suspect.candidate.now.path;
+            // The loaded file has another name now, so this one only has the same bytes.
+            let is_successor = rotated.contains(path)
+                && matches!(finding, Finding::Loaded(origin) if origin.path == *path);
+            if is_successor || matches!(finding, Finding::New) {
                 *finding = find_doubt(suspect, &rotated);
             }
         }
@@ -191,10 +203,18 @@ impl<'l> Recognizer<'l> {
     fn suspects(&self, candidates: &'l [Candidate]) -> Vec<Suspect<'l>> {
         let mut suspects: Vec<_> = candidates
             .iter()
-            .map(|candidate| Suspect {
-                candidate,
-                stems: paths_at(self.table, self.earlier_places, stem(&candidate.now.path)),
-                related: Vec::new(),
+            .map(|candidate| {
+                let stems = paths_at(self.table, self.earlier_places, stem(&candidate.now.path));
+                let has_live_log = stems
+                    .iter()
+                    .filter_map(|own| Rotated::parse(own))
+                    .any(|name| self.chain.file(name.live).is_some());
+                Suspect {
+                    candidate,
+                    stems,
+                    related: Vec::new(),
+                    has_live_log,
+                }
             })
             .collect();
 

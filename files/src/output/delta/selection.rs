@@ -18,7 +18,7 @@ impl LoadedFiles {
         if files.is_empty() {
             return Ok(Vec::new());
         }
-        let mut budget = Budget::OF_LOAD;
+        let mut budget = Budget::FOR_LOAD;
         let mut candidates = Vec::new();
         for whole in files {
             let mut now = self.describe(&whole)?;

@@ -85,7 +85,7 @@ impl LoadedFiles {
         files: impl Iterator<Item = WholeFile>,
         reads_other_table: bool,
     ) {
-        let mut budget = Budget::OF_WRITE;
+        let mut budget = Budget::FOR_WRITE;
         self.knows_inputs = !reads_other_table;
         for whole in files.filter(|whole| whole.file.bytes > 0) {
             let path = &whole.file.path;

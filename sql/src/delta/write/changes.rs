@@ -132,9 +132,11 @@ pub(super) fn ledger_break(
                 .iter()
                 .filter_map(|action| action.txn.as_ref())
                 .any(|txn| txn.app_id == application);
+            // An overwrite that has left no rows has rightly forgotten the loaded files.
+            let may_keep_rows = names_ledger && actions.iter().any(|action| action.add.is_some());
             let kind = actions
                 .iter()
-                .find_map(|action| break_kind(&action.commit_info, names_ledger));
+                .find_map(|action| break_kind(&action.commit_info, may_keep_rows));
             if kind.is_some() || names_ledger {
                 return Ok(kind.map(|kind| LedgerBreak { version, kind }));
             }
@@ -152,7 +154,7 @@ pub(crate) fn restored_version(info: &Value) -> Option<u64> {
     version.as_u64().or_else(|| version.as_str()?.parse().ok())
 }
 
-fn break_kind(info: &Value, names_ledger: bool) -> Option<BreakKind> {
+fn break_kind(info: &Value, may_keep_rows: bool) -> Option<BreakKind> {
     let operation = info["operation"].as_str()?;
     let parameters = &info["operationParameters"];
     let overwrites = operation.contains("REPLACE TABLE")
@@ -160,7 +162,7 @@ fn break_kind(info: &Value, names_ledger: bool) -> Option<BreakKind> {
 
     let engine = info["engineInfo"].as_str().unwrap_or_default();
     if engine.starts_with("Vivat/") {
-        let is_rewrite = names_ledger && overwrites && info[READS_TABLE] == true;
+        let is_rewrite = may_keep_rows && overwrites && info[READS_TABLE] == true;
         return is_rewrite.then_some(BreakKind::Rewrite);
     }
     if operation == "RESTORE" {
