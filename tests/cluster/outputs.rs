@@ -100,9 +100,9 @@ fn mistake_does_not_empty_a_result_and_dropped_results_are_counted() {
 }
 
 #[test]
-fn messages_name_skipped_files_unreadable_inputs_and_failed_commands() {
+fn messages_name_unreadable_inputs_and_failed_commands() {
     let folder = Folder::new(&[("in/a", "a"), ("in/x/_DSC1", "b"), ("in/_SUCCESS", "")]);
-    folder.refuses("each in -- cat", 0, "skipped in/x/_DSC1: ");
+    assert_eq!(folder.run("each in -- cat", 0).stdout, b"ab");
     assert_eq!(folder.run("each 'in/**' -- cat", 0).stdout, b"ab");
     folder.refuses("each in -- touch {}", 2, "works on a copy");
     folder.refuses("each in -- true", 0, "1 left no result");

@@ -40,7 +40,7 @@ pub fn write_as_read(
     if let Some(length) = length
         && given.is_none()
     {
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         if is_csv && length > 0 {
             input.read_at(&mut last, length - 1)?;
         }

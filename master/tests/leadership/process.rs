@@ -46,12 +46,18 @@ async fn any_master_tells_of_all_and_of_one_that_is_gone() {
         .find(|seat| *seat != leader && *seat != gone)
         .unwrap();
     let mut client = ClusterServiceClient::new(cluster.channel(asked));
-    let request = v1::GetClusterStatusRequest {};
-    let status = client
-        .get_cluster_status(request)
-        .await
-        .unwrap()
-        .into_inner();
+    // The tasks of a killed master end a moment later, and may answer until then.
+    let status = eventually("a master is unreachable", async || {
+        let request = v1::GetClusterStatusRequest {};
+        let status = client
+            .get_cluster_status(request)
+            .await
+            .unwrap()
+            .into_inner();
+        let has_noticed = status.masters.iter().any(|master| !master.reachable);
+        has_noticed.then_some(status)
+    })
+    .await;
     assert_eq!(status.answered_by, asked);
     assert_eq!(status.leader_seat, Some(leader));
     assert!(!status.serving);

@@ -61,12 +61,8 @@ pub(super) fn plan(
             .settings(&table.0)
             .map_err(|problem| SqlError::new(&problem))?;
         let inspection = runtime.inspection(task.threads);
-        tables.push(InspectedInput::new(
-            table,
-            settings,
-            &mut versions,
-            inspection,
-        )?);
+        let input = InspectedInput::new(table, settings, &mut versions, inspection)?;
+        tables.push(input);
     }
     let tuning = Tuning::new(PlanContext {
         input_bytes: tables.iter().map(InspectedInput::bytes).sum(),

@@ -65,7 +65,7 @@ struct Staged {
 enum StagedLedger {
     /// The job leaves the list of loaded files as it is.
     None,
-    Written(i64, Ledger),
+    Written(i64, Box<Ledger>),
     /// A rival of release 0.4.0 has committed first, and deleted it.
     Swept,
 }
@@ -278,7 +278,7 @@ impl DeltaTable {
             id => Ledger::read(self.store.as_ref(), id)
                 .map_err(failed)?
                 .map_or(StagedLedger::Swept, |ledger| {
-                    StagedLedger::Written(id, ledger)
+                    StagedLedger::Written(id, Box::new(ledger))
                 }),
         };
         let files = self.added_files(&journal).map_err(failed)?;

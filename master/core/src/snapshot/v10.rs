@@ -345,6 +345,7 @@ pub(super) fn decode(body: &[u8]) -> Result<(State, &[u8]), binary::DecodeError>
 }
 
 /// Sets an added field. Returns `None` if the state has no place for it.
+#[expect(clippy::too_many_lines, reason = "it is a table of fields")]
 fn set(state: &mut State, added: Added<'_>) -> Option<()> {
     match added {
         Added::RunTimes(id, times) => job(state, id)?.active_mut()?.run_times = times.into_owned(),
