@@ -1,7 +1,5 @@
 //! Tests tables that end within a record, and logs that lose most of their lines.
 
-#![expect(clippy::unwrap_used, reason = "a helper that fails fails its test")]
-
 use std::collections::BTreeMap;
 use std::fmt::Write;
 

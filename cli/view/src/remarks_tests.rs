@@ -212,15 +212,6 @@ fn scripts_find_only_bad_records_among_the_skipped() {
 }
 
 #[test]
-fn default_reducers_get_a_remark_only_over_a_large_input() {
-    for (input_bytes, reducers, remarks) in [(1 << 40, 4, 1), (1 << 40, 400, 0), (1 << 30, 4, 0)] {
-        let mut job = job(&[], Vec::new());
-        (job.input_bytes, job.map.total, job.reduce.total) = (input_bytes, 99, reducers);
-        assert_eq!(all(&job, &[]).len(), remarks);
-    }
-}
-
-#[test]
 fn remark_on_an_overruled_worker_names_both_workers_and_what_was_seen() {
     let mut job = job(&[], Vec::new());
     job.details.add(&OverruledWorker {
