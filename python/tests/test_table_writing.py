@@ -155,7 +155,7 @@ def test_rows_from_an_earlier_stage_fill_whole_row_groups() -> None:
 
 def test_overwrite_of_partitions_keeps_only_the_files_of_the_user() -> None:
     write(pa.table({"n": [1, 2], "k": ["a", "b"]}), "out", "parquet", partition_by="k")
-    Path("out/k=a/_notes").write_text("mine")
+    Path("out/k=a/.notes").write_text("mine")
     again = pa.table({"n": [3], "k": ["c"]})
     with pytest.raises(vivat.Conflict):
         write(again, "out", "parquet", partition_by="k")
@@ -164,7 +164,7 @@ def test_overwrite_of_partitions_keeps_only_the_files_of_the_user() -> None:
     ]
     assert sorted(path.name for path in Path("out").glob("k=*")) == ["k=a", "k=c"]
     write(again, "out", "parquet", overwrite=True)
-    assert [path.name for path in Path("out").glob("k=*/*")] == ["_notes"]
+    assert [path.name for path in Path("out").glob("k=*/*")] == [".notes"]
     assert [path.name for path in Path().iterdir()] == ["out"]
 
 

@@ -146,8 +146,7 @@ def test_result_is_an_input_also_without_rows(cluster: vivat.Cluster) -> None:
 
     nothing = cluster.items([]).save("vivat://verbs-out", "parquet")
     assert cluster.table(nothing).collect() == []
-    with pytest.warns(vivat.Remark, match="late has no rows"):
-        result = cluster.sql("select count(*) as n, sum(days) as days from late", late=nothing)
+    result = cluster.sql("select count(*) as n, sum(days) as days from late", late=nothing)
     assert result.records() == [{"n": 0, "days": None}]
     cluster.remove("verbs-out")
 

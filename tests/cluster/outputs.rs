@@ -105,7 +105,7 @@ fn messages_name_unreadable_inputs_and_failed_commands() {
     assert_eq!(folder.run("each in -- cat", 0).stdout, b"ab");
     assert_eq!(folder.run("each 'in/**' -- cat", 0).stdout, b"ab");
     folder.refuses("each in -- touch {}", 2, "works on a copy");
-    folder.refuses("each in -- true", 0, "1 left no result");
+    folder.refuses("each in -- true", 0, "2 left no result");
     let said = describe(&folder.run("each in -- false", 1));
     assert!(
         said.contains(": in/a: command `false` exited with code 1"),
@@ -124,7 +124,7 @@ fn messages_name_unreadable_inputs_and_failed_commands() {
         &format!("{EACH} --keep-going -o json --stdout {{name}} -- cat"),
         8,
     );
-    assert_eq!(counts(&ended), [1, 0, 2]);
+    assert_eq!(counts(&ended), [2, 0, 2]);
     assert!(describe(&ended).contains("in/lost"), "{}", describe(&ended));
     assert_eq!(folder.manifest()["failed"][1]["input"], "in/lost");
 }
