@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use vivat_client::{FallbackCondition, LeaderClient};
 use vivat_ground::relay;
-use vivat_shared::view::JobView;
+use vivat_shared::view::{JobState, JobView};
 use vivat_view::details::Remark;
 use vivat_view::failure::Failure;
 use vivat_view::job::Job;
@@ -165,16 +165,18 @@ impl App {
 
     /// Prints the remarks on a job that has ended.
     pub fn note_remarks(&self, job: &JobView) {
-        // Remarks take time, because they count the lines of inputs.
-        if self.quiet || self.print.is_json() {
-            if !self.print.is_json() {
-                let of_source = vivat_view::details::source_warnings(job);
-                for warning in of_source {
-                    note(&warning.text);
+        if self.print.is_json() {
+            return;
+        }
+        // The other remarks take time, because they count the lines of inputs.
+        if self.quiet {
+            if job.state != JobState::Succeeded {
+                for remark in vivat_view::details::widened_columns(job) {
+                    note(&remark.text);
                 }
-                if let Some(receipt) = vivat_view::receipts::removal(job) {
-                    note(&receipt);
-                }
+            }
+            if let Some(receipt) = vivat_view::receipts::removal(job) {
+                note(&receipt);
             }
             return;
         }

@@ -50,7 +50,7 @@ impl Remark {
 pub(crate) fn remarks(job: &JobView) -> Vec<Remark> {
     let mut remarks = input_remarks(job);
     remarks.extend(load_remarks(job));
-    remarks.extend(source_remarks(job));
+    remarks.extend(widened_columns(job));
     remarks.extend(job.details.all().map(overruled_worker));
     if let Some(UncheckedAbsence { place }) = job.details.get() {
         let text = format!(
@@ -128,7 +128,9 @@ fn load_remarks(job: &JobView) -> Vec<Remark> {
     remarks
 }
 
-fn source_remarks(job: &JobView) -> Vec<Remark> {
+/// Names the files that have changed a column's type. After a failure, they explain a value that
+/// does not fit.
+pub fn widened_columns(job: &JobView) -> Vec<Remark> {
     let mut remarks = Vec::new();
     for column in job.details.all() {
         let WidenedColumn {
@@ -145,16 +147,6 @@ fn source_remarks(job: &JobView) -> Vec<Remark> {
         remarks.push(Remark::new("widened-column", text));
     }
     remarks
-}
-
-/// Returns the remarks on a load's files that `--quiet` does not hide. If it has failed, they name
-/// the file of a value that does not fit.
-pub fn source_warnings(job: &JobView) -> Vec<Remark> {
-    if job.state == JobState::Succeeded {
-        Vec::new()
-    } else {
-        source_remarks(job)
-    }
 }
 
 /// Returns true if a load has created no table, because its files have no rows.
