@@ -5,7 +5,7 @@
 //! works, unless the new variable is set.
 
 use std::any::TypeId;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Arg, Command};
@@ -27,7 +27,7 @@ fn expanding_home(arg: Arg) -> Arg {
     if arg.get_value_parser().type_id() != TypeId::of::<PathBuf>() {
         return arg;
     }
-    arg.value_parser(PathBufValueParser::new().map(expand_home))
+    arg.value_parser(PathBufValueParser::new().try_map(|typed| expand_home(typed, Path::new("."))))
 }
 
 fn name_below(command: Command, prefixes: &[String], is_set: &dyn Fn(&str) -> bool) -> Command {

@@ -15,7 +15,7 @@ use vivat_shared::masking::{has_masked_url, is_signed_output};
 use vivat_view::failure::Failure;
 
 use super::{credentials, piped};
-use crate::config::home::below_home;
+use crate::config::home::expand_home;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LocationKind {
@@ -112,11 +112,12 @@ impl Location {
                     .hint("write it to a file first"),
             );
         }
-        let display = with_home(typed, what, directory)?;
+        let expanded = expand_home(typed.into(), directory)
+            .map_err(|error| Failure::usage(format!("{what} `{typed}`: {error}")))?;
         Ok(Self {
             kind: LocationKind::Files,
-            path: tidy(&directory.join(&display), typed)?,
-            display,
+            path: tidy(&directory.join(&expanded), typed)?,
+            display: expanded.display().to_string(),
             everyone: false,
         })
     }
@@ -152,30 +153,6 @@ impl Location {
             LocationKind::Url => OutputLocation::Objects { url: self.path },
         }
     }
-}
-
-/// Replaces a leading `~`, as a shell would.
-///
-/// # Errors
-///
-/// Exit 2 if the path exists only in a folder called `~`, where earlier releases have written it. A
-/// table would otherwise begin again in the home directory.
-fn with_home(typed: &str, what: &str, directory: &Path) -> Result<String, Failure> {
-    let Some(rest) = below_home(typed) else {
-        return Ok(typed.to_owned());
-    };
-    let home = std::env::home_dir().filter(|home| home.is_absolute());
-    let Some(home) = home.as_deref().and_then(Path::to_str) else {
-        let message = format!("{what} `{typed}`: the home directory is not known");
-        return Err(Failure::usage(message).hint("set HOME, or write the whole path"));
-    };
-    let expanded = format!("{}/{rest}", home.trim_end_matches('/'));
-    if directory.join(typed).exists() && !Path::new(&expanded).exists() {
-        let message = format!("{what} `{typed}` is in a folder called `~` here, not in your home");
-        let hint = format!("write ./{typed}, or move it to {expanded}");
-        return Err(Failure::usage(message).hint(hint));
-    }
-    Ok(expanded)
 }
 
 /// Returns a URL with the usual name of its scheme: Hadoop has three names for S3.

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use vivat_client::json::timestamp;
-use vivat_client::{LeaderClient, Submitted};
+use vivat_client::{LeaderClient, Submitted, host};
 use vivat_files::output::Manifest;
 use vivat_shared::commands::runs_commands;
 use vivat_shared::details::TableKey;
@@ -54,7 +54,8 @@ pub fn lasting_key(draft: &Draft) -> Option<&str> {
 ///
 /// # Errors
 ///
-/// Exit 2 if the job runs commands, which may do anything a second time.
+/// Exit 2 if the job runs commands, which may do anything a second time, or if it reads the result
+/// that it replaces.
 pub fn without_cluster(draft: &mut Draft) -> Result<(), Failure> {
     let Some(key) = lasting_key(draft).map(str::to_owned) else {
         return Ok(());
@@ -70,6 +71,20 @@ pub fn without_cluster(draft: &mut Draft) -> Result<(), Failure> {
         let first_bytes = hash.iter().take(7);
         let request = first_bytes.fold(1, |sum, byte| (sum << 8) | i64::from(*byte));
         draft.details.add(&TableKey { key, request });
+        return Ok(());
+    }
+
+    let own = draft.own_output();
+    let host = host::identity();
+    if draft
+        .inputs
+        .iter()
+        .any(|place| own.is_named_by(&place.clone().input(&host)))
+    {
+        return Err(Failure::usage(
+            "--key needs a cluster to remember that the job has changed its own input",
+        )
+        .hint("name one with --cluster HOST:PORT, write a Delta table, or leave --key out"));
     }
     Ok(())
 }

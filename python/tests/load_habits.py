@@ -44,6 +44,7 @@ QUESTIONS = {
     "equal file": "the same content as|the time and the checksum of",
     "unknown rows": "no list of the files",
     "overwritten": "another tool has overwritten",
+    "overwritten file": "overwritten from other files",
     "gone files": "--overwrite would lose",
     "reload adds rows": "then add --yes",
 }
@@ -266,7 +267,7 @@ class Habits:
     DOUBTFUL = frozenset(
         {
             *("copy_file", "correct", "cut_off", "rename_and_touch", "reload_all"),
-            *("foreign_create", "foreign_rewrite", "foreign_replace"),
+            *("foreign_create", "foreign_rewrite", "foreign_replace", "rewrite_from_export"),
         }
     )
 
@@ -439,6 +440,16 @@ class Habits:
             assert project.run("select id + 0 id, batch from 'lake'", *INTO_LAKE, "--overwrite")
             project.check(project.contents)
         return bool(project.versions)
+
+    def rewrite_from_export(self) -> bool:
+        project = self._project
+        # No ledger has ever listed the file of a table that another tool has created.
+        if not project.contents.loaded or project.contents.foreign:
+            return False
+        assert project.run("from 'lake'", "--output=export.parquet", "--overwrite")
+        assert project.run("from 'export.parquet'", *INTO_LAKE, "--overwrite")
+        project.check(project.contents)
+        return True
 
     def restore(self) -> bool:
         if (version := self._earlier_version()) is not None:

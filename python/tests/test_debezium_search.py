@@ -23,6 +23,7 @@ from deltalake import DeltaTable, QueryBuilder
 from lake_model import DEADLINE_SECONDS
 from seeds import search_runs
 
+import vivat
 from vivat._client.command import binary
 
 GUIDE = Path(__file__).parents[2] / "docs/guide/mirror.md"
@@ -258,3 +259,16 @@ def test_covering_seeds_have_every_ingredient() -> None:
     scenarios = [draw(seed) for seed in COVERING_SEEDS]
     assert {name for one in scenarios for name, _ in one.steps} >= set(STEPS)
     assert {one.long_type for one in scenarios} == set(LONG_TYPES)
+
+
+def test_database_may_have_a_column_called_op(tmp_path: Path) -> None:
+    query = "select after.*, source.lsn::bigint as _lsn, op as _op from feed"
+    table = tmp_path / "lake"
+    for op, lsn, own in [("r", 100, "add"), ("u", 90, "r")]:
+        feed = tmp_path / f"{lsn}.json"
+        message = {"after": {"id": 1, "op": own}, "source": {"lsn": lsn}, "op": op}
+        feed.write_text(json.dumps(message) + "\n")
+        vivat.write_sql(
+            query, table, "delta", tables={"feed": feed}, merge_on=["id"], newest_by="_lsn"
+        )
+    assert vivat.sql(f"select op from '{table}'").records() == [{"op": "r"}]

@@ -109,6 +109,9 @@ def test_column_that_one_of_the_files_lacks_is_named() -> None:
     says(ended, 0, "`old` is null in files that lack it, like 2.csv")
     says(ended, 0, "`new` is null in files that lack it, like 1.csv")
     assert "`n` is null" not in ended.stderr
+    ended = load(how="--overwrite --overwrite-schema")
+    says(ended, 0, "2 new files")
+    assert "is null" not in ended.stderr
 
 
 @pytest.mark.parametrize("copies", [1, 30])

@@ -160,6 +160,8 @@ def test_tilde_is_the_home_folder_everywhere(
     run("sql 'select 1 as a' --output=./~/old --parts-format=delta")
     append = "sql 'select 2 as a' --output=~/old --parts-format=delta --append"
     assert "write ./~/old" in run(append, code=2)
+    Path("~/old.sql").write_text("select 1")
+    assert "write ./~/old.sql" in run("sql --file=~/old.sql", code=2)
 
 
 @pytest.mark.parametrize("flags", ["--output-format=csv", "", slow("--sequential")])
@@ -179,3 +181,5 @@ def test_result_is_not_counted_again_beside_other_files(flags: str) -> None:
     both = "from 'sales/1.csv' union all from 'sales/total.csv'"
     run(f'sql "{both}" --output=sales/total.csv --overwrite {flags.replace("--sequential", "")}')
     assert run(QUERY.format("sales/total.csv")).endswith("\n20\n")
+    keyed = f'sql "{both}" --output=sales/total.csv --overwrite --key=monday'
+    assert "its own input" in run(f"{keyed} {flags.replace('--sequential', '')}", code=2)

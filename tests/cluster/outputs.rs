@@ -106,7 +106,8 @@ fn messages_name_unreadable_inputs_and_failed_commands() {
     assert_eq!(folder.run("each 'in/**' -- cat", 0).stdout, b"ab");
     folder.refuses("each in -- touch {}", 2, "works on a copy");
     folder.refuses("each in -- true", 0, "2 left no result");
-    let said = describe(&folder.run("each in -- false", 1));
+    // Of two inputs, either could fail first.
+    let said = describe(&folder.run("each in/a -- false", 1));
     assert!(
         said.contains(": in/a: command `false` exited with code 1"),
         "{said}"

@@ -69,6 +69,8 @@ fn only_the_result_is_skipped_and_only_if_no_input_names_it() {
     for input in ["in/out", "in/out/part-*", "in/latest"] {
         folder.run(&line(input), 0);
     }
+    write(dir, "in/out/mine.txt", "cat");
+    folder.refuses(&line("in/out"), 1, COUNTS_AGAIN);
     folder.run(
         &format!("each in/out/p* --output in/out --reuse {SHOUT}"),
         0,

@@ -17,6 +17,7 @@ use vivat_shared::cause::FailureCause;
 use vivat_shared::job::{InputPattern, StepSpec, is_url};
 use vivat_shared::task_settings::{self, AMEND};
 
+use super::hidden::is_bookkeeping;
 use crate::output::objects::Objects;
 use crate::output::{Layout, Manifest, Output, Owner};
 use crate::pattern::alternatives;
@@ -42,7 +43,7 @@ pub struct OwnOutput {
     tables: Tables,
     /// The first input of the current table that names files of the earlier result.
     replaced: RefCell<Option<String>>,
-    /// That table has a file outside the output.
+    /// That table has a file that is no part of the earlier result.
     has_other_files: Cell<bool>,
 }
 
@@ -224,6 +225,9 @@ impl OwnOutput {
             if self.result(place).lists(name) {
                 let mut replaced = self.replaced.borrow_mut();
                 replaced.get_or_insert_with(|| input.display.clone());
+            } else if !self.skips_users_files && !name.to_str().is_some_and(is_bookkeeping) {
+                // The commit keeps a user's file, so each run would count it again.
+                self.has_other_files.set(true);
             }
             return Overlap::Read;
         }

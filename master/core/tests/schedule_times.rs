@@ -102,6 +102,9 @@ fn skipped_times_are_gaps_unless_the_next_run_covers_them() {
         ("append=day='{previous:%F}'", "0-30", 30),
         ("append=day<>'{previous:%F}'", "0-30", 30),
         ("append={due} inputs=/{previous:%F}.csv", "0-30", 30),
+        ("append='{due}',day='{previous:%F}'", "0-30", 30),
+        ("append={previous:%F} inputs=/{due:%F}.csv", "0-30", 30),
+        ("append=at>'{previous}' inputs=/{due:%F}.csv", "", 0),
         ("append={previous:%F}..{due:%F}", "", 0),
         ("append=day>=date('{previous:%F}')", "", 0),
         ("inputs=/rates?since={previous}", "", 0),
@@ -208,6 +211,20 @@ fn follower_that_has_run_on_a_part_keeps_a_gap_until_it_runs_on_the_whole() {
 }
 
 #[test]
+fn follower_keeps_its_gap_if_the_part_is_completed_while_it_runs() {
+    let mut runner = cluster(&["a reducers=1", "b after=a append={due}"]);
+    runner.check("wake a 10", "job-1, created");
+    leave_out_inputs(&mut runner, "job-1");
+    runner.check("put-schedule a now=15", "done");
+    runner.check("run a 10 whole", "job-2, created");
+    runner.check("wake b 15", "job-3, created");
+    runner.succeed("job-2", 1);
+    runner.succeed("job-3", 1);
+    runner.check("wake b 15", "done");
+    assert_eq!(["a", "b"].map(|name| gaps(&runner, name)), ["", "0-10!"]);
+}
+
+#[test]
 fn times_since_a_backup_may_have_run() {
     let mut runner = cluster(&[&format!("a append={WINDOW}")]);
     succeed(&mut runner, "wake a 10");
@@ -292,8 +309,13 @@ impl Calendar for Shifted {
 
 #[test]
 fn moved_line_appends_each_period_once() {
-    let mut runner = cluster(&["a append={due}"]);
-    succeed(&mut runner, "wake a 50");
+    check_moves("a append={due}", "wake a 50");
+    check_moves("a append={due} now=50", "run a 50 by-hand");
+}
+
+fn check_moves(put: &str, run: &str) {
+    let mut runner = cluster(&[put]);
+    succeed(&mut runner, run);
     let schedule = runner.state().schedules().get("a").unwrap();
     // The periods of the job begin five seconds before the former due times.
     let fill = |due: Due| {
@@ -309,8 +331,8 @@ fn moved_line_appends_each_period_once() {
     ] {
         let (former, new) = (Shifted(0), Shifted(shift_ms));
         let advance = advance_for_put(Some((schedule, &former)), Some(&new), now_ms);
-        let first_ms = first_time_after_move(schedule, &former, &new, &advance, &fill);
-        assert_eq!(first_ms, expected, "{shift_ms} at {now_ms}");
+        let first_ms = first_time_after_move(schedule, schedule, &former, &new, &advance, &fill);
+        assert_eq!(first_ms, expected, "{run}: {shift_ms} at {now_ms}");
     }
 }
 

@@ -146,10 +146,10 @@ async fn older_copy_that_started_unseen_ends_when_another_master_answers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_with_a_wrong_address_for_a_follower_finds_it_where_it_says_it_is() {
     let mut cluster = Cluster::new(3);
-    // Nothing listens on this address.
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    // Nothing listens on this address, and no master can take it while the socket is bound.
+    let nobody = tokio::net::TcpSocket::new_v4().unwrap();
+    nobody.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let wrong = nobody.local_addr().unwrap().to_string();
-    drop(nobody);
     cluster.told.insert((Seat(1), Seat(2)), wrong);
     cluster.timing = Timing::default();
     cluster.start_all().await;

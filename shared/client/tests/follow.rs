@@ -4,7 +4,7 @@
 use std::assert_matches;
 use std::time::{Duration, Instant};
 
-use crate::fake::{self, Answer, FakeMaster, free_port};
+use crate::fake::{self, Answer, FakeMaster, dead_endpoint};
 use vivat_client::{
     ClientError, ClientOptions, Fallback, FallbackCondition, LeaderClient, Refusal,
 };
@@ -69,7 +69,7 @@ async fn masters_that_hint_at_one_another_are_asked_once_a_round() {
 
 #[tokio::test]
 async fn stale_hint_to_a_dead_master_does_not_hide_the_new_leader() {
-    let dead = format!("127.0.0.1:{}", free_port());
+    let dead = dead_endpoint();
     let leader = FakeMaster::start(Answer::Lead(9));
     let follower = FakeMaster::start(Answer::hint(&dead, 4));
     let client = client(&[&follower, &leader]);
@@ -93,7 +93,7 @@ async fn channel_to_a_restarted_master_is_built_anew() {
 
 #[tokio::test(start_paused = true)]
 async fn call_without_masters_ends_within_its_budget_and_names_them() {
-    let dead = format!("127.0.0.1:{}", free_port());
+    let dead = dead_endpoint();
     let client = LeaderClient::new(vec![dead.clone()], ClientOptions::default());
     let began = tokio::time::Instant::now();
     let error = noop(&client, Duration::from_millis(500)).await.unwrap_err();
@@ -126,7 +126,7 @@ async fn remembered_masters_are_asked_last_and_only_on_their_condition() {
     assert_eq!(remembered.asked(), 0);
     assert_eq!(noop(&of_context, BUDGET).await.unwrap(), 2);
 
-    let dead = format!("127.0.0.1:{}", free_port());
+    let dead = dead_endpoint();
     let explicit = client(dead, FallbackCondition::NoAnswer);
     assert_eq!(noop(&explicit, BUDGET).await.unwrap(), 2);
 }
@@ -134,7 +134,7 @@ async fn remembered_masters_are_asked_last_and_only_on_their_condition() {
 /// A master may be gone while another one belongs to another cluster. Only this can be mended here.
 #[tokio::test]
 async fn distrust_is_told_although_another_master_does_not_answer() {
-    let dead = format!("127.0.0.1:{}", free_port());
+    let dead = dead_endpoint();
     let without_tls = FakeMaster::start(Answer::Lead(1));
     let options = ClientOptions {
         transport: Transport::default().as_stranger(FirstSeen::unknown()),
@@ -210,7 +210,7 @@ async fn watch_goes_on_with_the_next_leader() {
 
 #[tokio::test]
 async fn status_is_answered_by_a_follower_and_teaches_the_other_masters() {
-    let dead = format!("127.0.0.1:{}", free_port());
+    let dead = dead_endpoint();
     let follower = FakeMaster::start(Answer::hint("", 6));
     let endpoints = vec![dead, follower.endpoint()];
     let client = LeaderClient::new(endpoints, ClientOptions::default());

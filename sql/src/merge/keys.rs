@@ -24,7 +24,7 @@ use vivat_shared::shown::shown;
 use vivat_shared::table_output::{MergeOptions, column_names};
 
 use super::newest::{NewestColumn, is_no_version};
-use super::snapshots::{Message, are_of_messages, are_snapshots, is_lsn, is_operation};
+use super::snapshots::{Message, are_of_messages, are_snapshots, find_operation};
 use crate::sink::{TableLayout, Unwritable};
 use crate::source::day_order;
 use crate::types::{conform, counterpart, leaf_at, sql_name};
@@ -93,12 +93,8 @@ impl KeyColumns {
             fields.push(field);
         }
         // The operation tells what kind of position a message of Debezium has.
-        if matches!(&fields[options.on.len()..], [only] if is_lsn(only))
-            && let Some(column) = layout
-                .schema
-                .fields()
-                .iter()
-                .find(|field| is_operation(field))
+        if let [newest] = &fields[options.on.len()..]
+            && let Some(column) = find_operation(newest, layout.schema.fields())
         {
             fields.push(find_column(NEWEST_BY, column.name(), &layout.schema)?);
         }

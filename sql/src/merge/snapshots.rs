@@ -14,7 +14,7 @@
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::compute::kernels::cmp::not_distinct;
-use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
+use datafusion::arrow::datatypes::{DataType, Field, Fields, Int64Type};
 use datafusion::common::Result;
 use vivat_engine::{EngineError, WholeInput};
 use vivat_shared::table_output::MergeOptions;
@@ -29,12 +29,27 @@ fn is_called(name: &str, plain: &str) -> bool {
     name.trim_start_matches('_').eq_ignore_ascii_case(plain)
 }
 
-pub(super) fn is_lsn(field: &Field) -> bool {
+fn is_lsn(field: &Field) -> bool {
     is_called(field.name(), "lsn") && *field.data_type() == DataType::Int64
 }
 
-pub(super) fn is_operation(field: &Field) -> bool {
+fn is_operation(field: &Field) -> bool {
     is_called(field.name(), "op") && field.data_type().is_string()
+}
+
+/// Returns the column of Debezium's operation, if `newest` is that of its position.
+///
+/// The database's table may have an `op` of its own, so `_lsn` goes with `_op` if there are both.
+pub(super) fn find_operation<'c>(newest: &Field, columns: &'c Fields) -> Option<&'c Field> {
+    if !is_lsn(newest) {
+        return None;
+    }
+    let underscores = |field: &Field| field.name().matches('_').count();
+    columns
+        .iter()
+        .map(AsRef::as_ref)
+        .filter(|column| is_operation(column))
+        .min_by_key(|column| underscores(column).abs_diff(underscores(newest)))
 }
 
 /// Returns true if a version consists of Debezium's position and its operation.

@@ -132,6 +132,10 @@ impl Script {
             .table
             .as_ref()
             .is_some_and(|written| written.output.reads_only_new(table));
+        settings.expects_new_columns = self
+            .table
+            .as_ref()
+            .is_some_and(|written| written.output.adds_columns || written.output.overwrites_schema);
         Ok(settings)
     }
 

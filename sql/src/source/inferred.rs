@@ -9,7 +9,7 @@ use vivat_engine::scalar::Values;
 use vivat_engine::{EngineError, WholeFile};
 use vivat_shared::details::Observations;
 use vivat_shared::reading::TableFormat;
-use vivat_shared::table_remark::{TableRemark, Topic};
+use vivat_shared::table_remark::TableRemark;
 
 use super::names::FILENAME;
 use super::overrides::Overrides;
@@ -79,14 +79,11 @@ impl InspectedInput {
         }
         for name in &self.settings.columns.clone().texts {
             let lower = name.to_lowercase();
-            if let Some(first) = self.files().first()
+            if !self.files().is_empty()
                 && !self.has_column(&lower)
                 && !self.has_folder(name)
                 && lower != FILENAME
             {
-                let remark =
-                    TableRemark::new(Topic::MissingColumn, name, [&first.file.display, ""]);
-                self.found.observed.details.add(&remark);
                 self.found.add_absent(name);
             }
         }
@@ -180,7 +177,10 @@ impl InspectedInput {
         let mut found = Inferred::new(fields.collect(), findings.rows, self.files());
         let details = &mut found.observed.details;
         details.extend(findings.header.remark());
-        if consumer == Consumer::Sql && self.format == Some(TableFormat::Csv) {
+        if consumer == Consumer::Sql
+            && self.format == Some(TableFormat::Csv)
+            && !self.settings.expects_new_columns
+        {
             let missing = findings.header.missing();
             if missing.len() > MISSING_MAX {
                 details.mark_overflow::<TableRemark>();

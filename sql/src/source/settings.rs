@@ -66,6 +66,8 @@ pub(crate) struct Settings {
     pub(crate) skipped_max: u64,
     /// A ledger notes its files as loaded.
     pub(crate) is_loaded_once: bool,
+    /// The job may change the columns of its Delta table, so files that differ need no remark.
+    pub(crate) expects_new_columns: bool,
     /// Lines of JSON that are `null` are passed over.
     pub(crate) skips_null_lines: bool,
     /// Passes note how the values are written.
@@ -99,6 +101,7 @@ impl Settings {
             damage_limit: None,
             skipped_max: 0,
             is_loaded_once: false,
+            expects_new_columns: false,
             skips_null_lines: false,
             notes_forms: false,
             untyped_names: Arc::default(),

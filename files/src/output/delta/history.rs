@@ -96,9 +96,6 @@ impl DeltaTable {
         let (Some(last), Some(newest)) = (log.transaction(APPLICATION)?, newest) else {
             return Ok(Chain::unknown());
         };
-        if self.forgets_files() && !self.reads_only_new() {
-            return Ok(Chain::unread(last));
-        }
         match self.follow_breaks(log, last, newest) {
             // Only a load needs the ledger, and its way out is an overwrite.
             Err(error)

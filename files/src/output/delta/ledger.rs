@@ -57,9 +57,18 @@ pub(super) struct LoadedFile {
     /// The hash of the query that has read it, if that was no load, and may have left out rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<u64>,
+    /// The table was overwritten since, from other files. An export among those may have kept the
+    /// rows of this file.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_overwritten: bool,
 }
 
 impl LoadedFile {
+    /// Returns true if the table may have all rows of the file, some, or none.
+    pub(super) fn is_doubtful(&self) -> bool {
+        self.filter.is_some() || self.is_overwritten
+    }
+
     pub(super) fn has_same_contents(&self, other: &Self) -> bool {
         let has_same_checksum = self.crc32c.is_some() && self.crc32c == other.crc32c;
         self.bytes == other.bytes && (has_same_checksum || self.version == other.version)

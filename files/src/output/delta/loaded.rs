@@ -148,7 +148,7 @@ impl LoadedFiles {
             (Some(loaded), Some(downloaded)) => loaded == downloaded,
             _ => before.version == now.version,
         };
-        if before.bytes == now.bytes && is_same && before.filter.is_none() {
+        if before.bytes == now.bytes && is_same && !before.is_doubtful() {
             self.counts.loaded += 1;
             self.unchanged.insert(now.path);
             return Ok(false);
@@ -245,7 +245,8 @@ impl LoadedFiles {
         let displaced = self.displaced();
         let mut gone = self.chain.files().filter(|file| {
             let has_moved = file.moved_to.is_some() || self.moves.contains_key(&file.path);
-            !has_moved && (displaced.contains(&file.path) || !present.contains(stem(&file.path)))
+            let is_absent = displaced.contains(&file.path) || !present.contains(stem(&file.path));
+            is_absent && !has_moved && !file.is_overwritten
         });
         Some(GoneFiles {
             first: gone.next()?.path.clone(),

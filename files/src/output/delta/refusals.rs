@@ -78,12 +78,21 @@ impl Advisor<'_> {
         )
     }
 
-    pub(super) fn filtered(&self) -> String {
-        format!(
-            "a job without --only-new has written it into {}, but its query may have left rows \
-             out: if the table has its rows, move it out of the input; if not, add --yes",
-            self.table
-        )
+    /// Says what to do about a file whose rows the table may have or lack.
+    pub(super) fn doubtful(&self, before: &LoadedFile) -> String {
+        let table = self.table;
+        let problem = if before.is_overwritten {
+            format!(
+                "it was loaded before {table} was overwritten from other files, which may have \
+                 had the same rows"
+            )
+        } else {
+            format!(
+                "a job without --only-new has written it into {table}, but its query may have left \
+                 rows out"
+            )
+        };
+        format!("{problem}: if the table has its rows, move it out of the input; if not, add --yes")
     }
 
     fn reload(&self, whole: &WholeFile, before: &LoadedFile) -> String {

@@ -83,13 +83,14 @@ impl LoadedFiles {
             // The name of a rotated log may have an empty file now.
             Finding::New => return Ok(self.chain.file(&now.path).is_none() || !whole.is_empty()),
             Finding::Loaded(before) | Finding::Grown(before) | Finding::Changed(before)
-                if before.filter.is_some() && before.filter != self.filter =>
+                if before.is_overwritten
+                    || before.filter.is_some() && before.filter != self.filter =>
             {
                 // A merge cannot double rows.
                 if self.output.merge.is_some() {
                     return Ok(true);
                 }
-                self.advisor().filtered()
+                self.advisor().doubtful(&before)
             }
             Finding::Loaded(before) => {
                 self.note_loaded(now, before);

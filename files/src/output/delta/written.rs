@@ -46,7 +46,7 @@ pub(super) fn append(chain: Chain, files: impl Iterator<Item = LoadedFile>) -> L
 fn adds_to(chain: &Chain, file: &LoadedFile) -> bool {
     match chain.file(&file.path) {
         None => true,
-        Some(known) if known.filter.is_some() => known != file,
+        Some(known) if known.is_doubtful() => known != file,
         Some(known) => file.filter.is_none() && !known.has_same_contents(file),
     }
 }
@@ -121,10 +121,8 @@ impl LoadedFiles {
 
     pub(super) fn into_ledger_of_write(mut self, is_new_table: bool) -> Ledger {
         if self.overwrites || is_new_table {
-            self.chain.history = History {
-                lacks_loads: true,
-                ..History::default()
-            };
+            self.chain.history.gap = None;
+            self.chain.history.lacks_loads = true;
         }
         // Only a load can find out where the table was when an older release listed its files.
         let is_unplaced = !self.overwrites && self.chain.is_unplaced();
@@ -136,13 +134,37 @@ impl LoadedFiles {
             history.gap.get_or_insert(Gap::UnknownRows);
         }
 
-        let files = self.recorded.into_values();
         if !self.overwrites {
-            return append(self.chain, files);
+            return append(self.chain, self.recorded.into_values());
         }
+        let mut files = self.overwritten_files();
+        files.extend(self.recorded.into_values());
         Ledger {
             is_of_write: true,
-            ..self.chain.replace(files.collect(), None)
+            ..self.chain.replace(files, None)
         }
+    }
+
+    /// Returns the earlier files whose rows may survive an overwrite that has not read them.
+    ///
+    /// A file that the ledger does not know may be an export of the table. An overwrite from known
+    /// files leaves only the doubts that an earlier one has raised.
+    fn overwritten_files(&self) -> Vec<LoadedFile> {
+        if self.recorded.is_empty() {
+            return Vec::new();
+        }
+        let reads_unknown_file = self.recorded.values().any(|file| {
+            let known = self.chain.file(&file.path);
+            known.is_none_or(|known| !known.has_same_contents(file))
+        });
+        self.chain
+            .files()
+            .filter(|file| reads_unknown_file || file.is_overwritten)
+            .filter(|file| !self.recorded.contains_key(&file.path))
+            .map(|file| LoadedFile {
+                is_overwritten: true,
+                ..file.clone()
+            })
+            .collect()
     }
 }

@@ -40,6 +40,7 @@ pub fn time_with_same_job(
 /// begins tomorrow. From 04:00 to 03:00, it has not, and so begins with today's time.
 pub fn first_time_after_move(
     former: &Schedule,
+    appender: &Schedule,
     former_calendar: &dyn Calendar,
     calendar: &dyn Calendar,
     advance: &Advance,
@@ -50,13 +51,19 @@ pub fn first_time_after_move(
         return None;
     }
     let last_ms = former.last_due_ms.max(advance.skipped.last_ms);
-    if last_ms > 0 && fill(former_calendar.due(last_ms)) == fill(next) {
+    // A run by hand does not count as the last due time.
+    let has_run = |due: Due| {
+        let mut known = appender.memory.outcomes.neighbours(due.at_ms);
+        known.any(|other| other.at_ms != due.at_ms && fill(other) == fill(due))
+    };
+    if has_run(next) || last_ms > 0 && fill(former_calendar.due(last_ms)) == fill(next) {
         return calendar.after(next.at_ms);
     }
 
     let passed = calendar.due(next.previous_ms);
     let upcoming = former_calendar.due(former_calendar.after(advance.chosen_at_ms)?);
-    (passed.at_ms > last_ms && fill(upcoming) == fill(passed)).then_some(passed.at_ms)
+    let is_missed = passed.at_ms > last_ms && !has_run(passed) && fill(upcoming) == fill(passed);
+    is_missed.then_some(passed.at_ms)
 }
 
 /// Returns true if the due times around one have different jobs. Otherwise a job does not tell

@@ -66,9 +66,9 @@ pub(super) async fn plan_put(
             has_cron.then_some(&cron),
             now_ms,
         );
-        let first_ms = appenders.iter().find_map(|(_, template)| {
+        let first_ms = appenders.iter().find_map(|(appender, template)| {
             let fill = |due| Some(template.fill(due).ok()?.spec);
-            first_time_after_move(&former, former_cron, &cron, &advance, &fill)
+            first_time_after_move(&former, appender, former_cron, &cron, &advance, &fill)
         });
         advance.next_due_ms = first_ms.or(advance.next_due_ms);
         advance

@@ -6,9 +6,10 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use futures_util::{Stream, StreamExt, stream};
+use tokio::net::TcpSocket;
 use tokio::runtime::{Builder, Runtime};
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
@@ -241,10 +242,16 @@ pub fn spec() -> JobSpec {
     }
 }
 
-/// A port on which nothing listens.
-pub fn free_port() -> u16 {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().port()
+/// Returns an endpoint that refuses connections.
+///
+/// Its socket stays bound, so that no fake master gets the same port.
+pub fn dead_endpoint() -> String {
+    static SOCKET: LazyLock<TcpSocket> = LazyLock::new(|| {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        socket
+    });
+    SOCKET.local_addr().unwrap().to_string()
 }
 
 #[tonic::async_trait]

@@ -108,10 +108,14 @@ pub(super) fn dismiss(state: &mut State, schedule: &Schedule, due_ms: Option<u64
 /// Returns true if the run that a follower's run follows has left out inputs.
 fn follows_partial_run(state: &State, name: &str, at_ms: u64) -> bool {
     let schedules = &state.schedules;
-    let followed = schedules
-        .get(name)
-        .and_then(|schedule| schedules.get(schedule.follows()?));
-    followed.is_some_and(|followed| followed.memory.outcomes.get(at_ms) == Some(Outcome::Partial))
+    let Some(follower) = schedules.get(name) else {
+        return false;
+    };
+    let followed = follower.follows().and_then(|name| schedules.get(name));
+    let outcome = followed.and_then(|followed| followed.memory.outcomes.get(at_ms));
+    // The time waits again if it was mended while the follower ran.
+    let waits_again = follower.queued().any(|due| due.at_ms == at_ms);
+    outcome == Some(Outcome::Partial) || outcome == Some(Outcome::Mended) && waits_again
 }
 
 /// Records what the job of a run has done, when it has ended.
