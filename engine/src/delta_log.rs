@@ -115,7 +115,7 @@ pub enum RivalChange {
 /// A version after which the table's last ledger may not fit its rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LedgerBreak {
-    /// Its number.
+    /// The commit's version.
     pub version: u64,
     /// What it has done.
     pub kind: BreakKind,

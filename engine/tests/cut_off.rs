@@ -105,7 +105,8 @@ fn short_last_row_is_whole_among_other_short_rows_and_as_a_footer() {
 #[test]
 fn access_log_is_cut_off_even_if_the_start_of_its_last_line_is_a_request() {
     let combined = REQUEST.replace('\n', "123 \"-\" \"curl\"\n");
-    let (text, strict) = (combined.repeat(5), overwriting(TableFormat::Log));
+    let text = combined.repeat(5);
+    let strict = overwriting(TableFormat::Log);
     for lost_bytes in [3, 14, 40] {
         let cut = &text.as_bytes()[..text.len() - lost_bytes];
         let message = run(cut, &strict, WHOLE).unwrap_err();

@@ -44,7 +44,7 @@ pub fn short_hash(hash: u128) -> u64 {
 /// The deleted keys of one version of a table.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct KeyList {
-    /// It rises with each list. Of several records of a key, that of the last generation counts.
+    /// The generation rises with each list. Of several records of a key, that of the last generation counts.
     pub generation: u64,
     /// The ids of the last lists from which this one has grown.
     pub ancestors: Vec<i64>,
@@ -83,7 +83,7 @@ pub struct Run {
 pub struct KeyFile {
     /// A random number.
     pub id: u64,
-    /// Its size.
+    /// The file's size.
     pub bytes: u64,
     /// The number of its keys.
     pub keys: u64,
@@ -96,11 +96,11 @@ pub struct KeyFile {
 /// The list that the plan of a merge has read.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct SeenList {
-    /// Its id, or [`NO_LIST`].
+    /// The list's id, or [`NO_LIST`].
     pub id: i64,
     /// It lacks the files that have expired.
     pub list: KeyList,
-    /// It is not what is stored under that id: another tool has restored the table, or the user
+    /// The list differs from the stored one: another tool has restored the table, or the user
     /// has agreed to do without lost files.
     pub is_amended: bool,
 }

@@ -53,7 +53,9 @@ pub fn write_as_read(
     let mut out = BufWriter::new(File::create(copy).map_err(failed)?);
     let header = given.map_or_else(Vec::new, |header| [&header[..], b"\n"].concat());
     out.write_all(&header).map_err(failed)?;
-    let (mut at, mut last_byte, mut lines) = (0, b'\n', 0);
+    let mut at = 0;
+    let mut last_byte = b'\n';
+    let mut lines = 0;
     let mut buffer = vec![0; TABLE_FRONT_BYTES];
     while length != Some(at) {
         let got = input.read_at(&mut buffer, at)?;

@@ -142,7 +142,8 @@ impl LineCounts {
         let mut input = Input::open_slice(file, opener, InputOptions { format, reading }, range)?;
         let mut blocks = input.blocks(split, format, 0)?;
 
-        let (mut counts, mut trace) = (Self::default(), Trace::default());
+        let mut counts = Self::default();
+        let mut trace = Trace::default();
         while let Some(block) = blocks.next()? {
             for record in block.records() {
                 let line = record.bytes.strip_suffix(b"\r").unwrap_or(record.bytes);

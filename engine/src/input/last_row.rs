@@ -71,7 +71,9 @@ impl LastRow<'_> {
             return Ok(false);
         };
         let mut blocks = input.blocks(whole(file), InputFormat::Csv, header.end)?;
-        let (mut row, mut rows, mut numbered_rows) = (CsvRow::default(), 0, 0);
+        let mut row = CsvRow::default();
+        let mut rows = 0;
+        let mut numbered_rows = 0;
         while let Some(block) = blocks.next()?
             && block.offset < COMPARED_BYTES
             && has_line_end(&block)

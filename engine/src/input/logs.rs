@@ -204,7 +204,7 @@ fn columns_and_form(header: &[u8]) -> (&[u8], &[u8]) {
 /// Tells which lines [`as_table`] would make rows of.
 pub(super) struct LineMatcher {
     form: Form,
-    /// It has no columns.
+    /// A writer without columns, because only the match counts.
     writer: Writer,
 }
 
@@ -253,7 +253,8 @@ impl Rows {
             return Ok(());
         }
 
-        let (offset, row_start) = (self.start + self.lines.offset(), text.len());
+        let offset = self.start + self.lines.offset();
+        let row_start = text.len();
         let is_match = self.form.row(line, &mut self.writer, text)?;
         if line.len() == whole.len() && offset > 0 && self.is_cut_off(line, is_match) {
             text.truncate(row_start);

@@ -106,7 +106,8 @@ async fn around_odd_keys(
         offset: start.map(Path::to_string),
         ..PaginatedListOptions::default()
     };
-    let (mut found, mut odd_keys) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut odd_keys = Vec::new();
     while found.len() <= most && odd_keys.len() < ODD_KEYS_MAX {
         let keys = options.max_keys.unwrap_or(PAGE_KEYS);
         match page(pages.as_ref(), &prefix, options.clone()).await? {

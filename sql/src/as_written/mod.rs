@@ -244,7 +244,8 @@ impl<'a> AsWritten<'a> {
         if !target.is_key {
             return Ok(());
         }
-        let (form, data_type) = (united_form(guessed), target.data_type);
+        let form = united_form(guessed);
+        let data_type = target.data_type;
         let has_floats = guessed.iter().any(|one| one.guess.data_type.is_floating());
         if has_floats && !data_type.is_floating() && form.may_lose_digits() {
             // The table parses the texts exactly.
@@ -384,7 +385,8 @@ impl Turn<'_> {
     /// Refuses a key of several spellings if they may be different codes, as `1.1` and `1.10` may.
     /// Nobody means two keys by `7` and `7.0`, or by two ways to write one time.
     fn check_typed_key(&mut self, guessed: &[Guessed<'_>], target: &Target<'_>, is_known: bool) {
-        let (form, data_type) = (united_form(guessed), target.data_type);
+        let form = united_form(guessed);
+        let data_type = target.data_type;
         if !data_type.is_numeric() {
             return;
         }
@@ -400,7 +402,8 @@ impl Turn<'_> {
     /// print a time or an integer in one way, but the places of a decimal depend on the others.
     fn check_printed_key(&mut self, guessed: &[Guessed<'_>], target: &Target<'_>) {
         for one in guessed {
-            let (input, data_type) = (&self.inputs[one.input], &one.guess.data_type);
+            let input = &self.inputs[one.input];
+            let data_type = &one.guess.data_type;
             if !data_type.is_numeric() || data_type.is_integer() {
                 continue;
             }

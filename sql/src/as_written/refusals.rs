@@ -7,7 +7,8 @@ use crate::types::sql_name;
 
 pub(super) fn guessed_key(guessed: &Guessed<'_>, problem: &str) -> String {
     let name = guessed.source.path.join(".");
-    let (name, guess) = (shown(&name), sql_name(&guessed.guess.data_type));
+    let name = shown(&name);
+    let guess = sql_name(&guessed.guess.data_type);
     format!(
         "--merge-on: the key comes from `{name}`, which {problem}: to keep its texts, write \
          `cast({name} as text)`; to take its values, write `cast({name} as {guess})`. Nothing was \

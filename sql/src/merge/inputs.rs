@@ -27,7 +27,7 @@ pub(crate) struct LackingFiles(HashMap<(String, String), String>);
 /// A column of the query that is null where an input lacks a field.
 struct Need {
     column: String,
-    /// Its position in the query, if the table lacks it.
+    /// The column's position in the query, if the table lacks it.
     new_column: Option<usize>,
     path: FieldPath,
 }

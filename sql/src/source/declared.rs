@@ -97,7 +97,7 @@ enum Builder {
 pub(crate) struct DeclaredColumn {
     builder: Builder,
     data_type: DataType,
-    /// Its name shows that `01` is a number, and no code.
+    /// The column's name shows that `01` is a number, and no code.
     is_part_of_time: bool,
 }
 

@@ -162,12 +162,12 @@ impl Budget {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Likeness {
     Same,
-    /// They have one size, and a checksum is missing.
+    /// The files have one size, and a checksum is missing.
     SameSize,
     /// The input begins with the loaded file.
     Grown,
     Different,
-    /// They are not compressed alike, and the ledger lacks what the loaded file unpacks to.
+    /// The compressions differ, and the ledger lacks what the loaded file unpacks to.
     Unknown,
 }
 

@@ -22,7 +22,7 @@ pub(super) struct History {
     /// The paths and URLs that the table has had, the newest first. Releases up to 0.7.0 record
     /// none.
     pub places: Vec<String>,
-    /// It stays until the user lets a load go on.
+    /// A gap stays until the user lets a load go on.
     pub gap: Option<Gap>,
     /// Only jobs without `--only-new` have written the table.
     pub lacks_loads: bool,

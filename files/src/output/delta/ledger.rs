@@ -127,7 +127,7 @@ pub(super) struct Ledger {
     pub chain_id: Option<u64>,
     /// `None` if it cannot be put on top of another ledger than its parent.
     pub basis: Option<Basis>,
-    /// Its job was no load. It has skipped no file, so it cannot lose to another ledger.
+    /// The job was no load, so it has skipped no file and cannot lose to another ledger.
     pub is_of_write: bool,
     pub history: History,
 }

@@ -25,7 +25,7 @@ use super::refusals::{Advisor, GoneFiles, Refusal, name_condition};
 pub struct LoadedFiles {
     /// The table, for messages.
     table: String,
-    /// Its path or URL, and those that it has had before.
+    /// The table's path or URL, and those that it has had before.
     pub(super) place: String,
     pub(super) earlier_places: Vec<String>,
     pub(super) chain: Chain,

@@ -168,7 +168,7 @@ pub struct DeltaTable {
     store: Arc<dyn TableStore>,
     owner: Owner,
     display: String,
-    /// Its path or URL.
+    /// The table's path or URL.
     place: String,
     gate: Gate,
     if_exists: IfExists,

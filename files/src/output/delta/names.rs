@@ -24,7 +24,7 @@ pub(super) fn file_stem(path: &str) -> &str {
 pub(super) struct Rotated<'p> {
     /// The path of the live log.
     pub live: &'p str,
-    /// It rises with each rotation. A log with a date has none.
+    /// The number rises with each rotation. A log with a date has none.
     pub number: Option<u32>,
 }
 

@@ -38,13 +38,13 @@ pub(super) struct Candidate {
 #[derive(Debug, Clone)]
 pub(super) enum Finding {
     New,
-    /// It is that file.
+    /// The candidate is that file.
     Loaded(LoadedFile),
-    /// It is that file with more bytes.
+    /// The candidate is that file with more bytes.
     Grown(LoadedFile),
-    /// It has the name of that file, and other bytes.
+    /// The candidate has the name of that file, and other bytes.
     Changed(LoadedFile),
-    /// It may be a copy of that file.
+    /// The candidate may be a copy of that file.
     Equal(LoadedFile),
 }
 
@@ -52,7 +52,7 @@ pub(super) enum Finding {
 #[derive(PartialEq, Eq, Hash)]
 enum Trait<'f> {
     Stem(&'f str),
-    /// It is a numbered rotation of this log.
+    /// The file is a numbered rotation of this log.
     Rotation(&'f str),
     Content(Content),
     Stored(u64, u32),
@@ -131,11 +131,11 @@ pub(super) struct Recognizer<'l> {
 /// A candidate, and the loaded files that share a trait with it.
 struct Suspect<'l> {
     candidate: &'l Candidate,
-    /// Its path at each place of the table, without a suffix of compression.
+    /// The candidate's path at each place of the table, without a suffix of compression.
     stems: Vec<String>,
     /// The file at its own path comes first.
     related: Vec<&'l LoadedFile>,
-    /// It has a name like `app.log.2`, and a load has read `app.log`.
+    /// The candidate has a name like `app.log.2`, and a load has read `app.log`.
     has_live_log: bool,
 }
 

@@ -20,7 +20,7 @@ const FILE_KEYS_MAX: usize = 1 << 16;
 const FILE_RECORD_BYTES_MAX: usize = 4 << 20;
 /// A run absorbs the one before it, unless that has more than this many times its keys.
 const SIZE_FACTOR: u64 = 2;
-/// It absorbs a run of this size anyway.
+/// A new run absorbs a run of this size anyway.
 const SMALL_RUN_KEYS: u64 = 1_024;
 /// Keys expire by the time of their file, so a run with older keys is not written again.
 const ABSORBED_AGE_MS_MAX: i64 = 7 * 24 * 3_600_000;

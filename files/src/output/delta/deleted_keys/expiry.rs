@@ -155,7 +155,7 @@ fn files_of(
 /// What a vacuum does with deleted keys.
 #[derive(Default)]
 pub(in crate::output::delta) struct KeyGarbage {
-    /// It writes these first.
+    /// The markers to write before anything is deleted.
     markers: Vec<String>,
     /// It deletes these with the data files, so that a restore notices.
     pub names: Vec<String>,
