@@ -159,6 +159,8 @@ pub struct PlanReport {
     pub details: Details,
     /// What the ledger of a load must keep.
     pub source: Option<SourceReport>,
+    /// Each input as the user wrote it, with the version of a Delta table if the query names one.
+    pub asked_versions: Vec<(String, Option<u64>)>,
 }
 
 /// One task of a stage.

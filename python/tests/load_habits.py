@@ -457,6 +457,13 @@ class Habits:
             self._project.check(self._project.versions[version])
         return version is not None
 
+    def rewrite_from_version(self) -> bool:
+        if (version := self._earlier_version()) is not None:
+            query = f"from read('lake', version => {version})"
+            assert self._project.run(query, *INTO_LAKE, "--overwrite")
+            self._project.check(self._project.versions[version])
+        return version is not None
+
     def foreign_restore(self) -> bool:
         if (version := self._earlier_version()) is not None:
             DeltaTable("lake").restore(version)

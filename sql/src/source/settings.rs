@@ -108,6 +108,11 @@ impl Settings {
         }
     }
 
+    /// Returns the version of a Delta table that the query asks for.
+    pub(crate) fn version(&self) -> Option<u64> {
+        self.version
+    }
+
     /// Returns the settings of a query.
     pub(crate) fn of_sql(query: &str, format: InputFormat, reading: Reading) -> Self {
         Self {

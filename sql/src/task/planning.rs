@@ -56,10 +56,12 @@ pub(super) fn plan(
 ) -> Result<(PlanReport, Stages), Unplanned> {
     let mut surveyor = Surveyor::new(task, runtime)?;
     let (mut tables, mut versions) = (Vec::new(), Versions::from_details(task.details));
+    let mut asked_versions = Vec::new();
     for table in wanted.tables {
         let settings = script
             .settings(&table.0)
             .map_err(|problem| SqlError::new(&problem))?;
+        asked_versions.push((table.1.display.clone(), settings.version()));
         let inspection = runtime.inspection(task.threads);
         let input = InspectedInput::new(table, settings, &mut versions, inspection)?;
         tables.push(input);
@@ -118,6 +120,7 @@ pub(super) fn plan(
     }
     let mut report = planner.report(plan_inputs, &stages)?;
     report.details.extend(versions.chosen);
+    report.asked_versions = asked_versions;
     if let Some(load) = planner.load()? {
         report.details.merge(&absent_keys);
         report.details.extend(load.widened_columns()?);
@@ -528,6 +531,7 @@ impl Planner<'_> {
             keys: stages.keys(&plan_inputs),
             is_survey: false,
             source: None,
+            asked_versions: Vec::new(),
             plan: StoredPlan {
                 plan_inputs,
                 digest,

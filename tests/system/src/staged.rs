@@ -43,6 +43,7 @@ impl StagedProgram for Words {
             keys: Vec::new(),
             is_survey: false,
             source: None,
+            asked_versions: Vec::new(),
             plan: paths.join("\n").into_bytes(),
             counters: Counters::new(),
         })

@@ -116,6 +116,23 @@ impl DeltaTable {
         }
     }
 
+    /// Returns the chain of an earlier version, or `None` if the table still has that ledger.
+    pub(super) fn rewound_chain(&self, version: u64) -> io::Result<Option<Chain>> {
+        let mut log = delta_log::open(self.store.clone())?;
+        let newest = log.refresh()?;
+        let last = log.transaction(APPLICATION)?;
+        let earlier = log.transaction_at(version, APPLICATION)?;
+        if earlier == last && !has_break_between(log.as_ref(), Some(version), newest)? {
+            return Ok(None);
+        }
+        let mut chain = match earlier {
+            Some(earlier) => self.follow_breaks(log.as_ref(), earlier, version)?,
+            None => Chain::unknown(),
+        };
+        chain.undone = last;
+        Ok(Some(chain))
+    }
+
     /// Goes back through restores, for as long as they name their versions.
     fn follow_breaks(&self, log: &dyn DeltaLog, last: i64, newest: u64) -> io::Result<Chain> {
         let mut chain = Chain::read(self.store.as_ref(), last)?;

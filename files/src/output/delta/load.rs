@@ -12,7 +12,7 @@ use vivat_shared::table_output::Operation;
 
 use super::history::Gap;
 use super::key::has_key;
-use super::ledger::Ledger;
+use super::ledger::{self, Ledger};
 use super::loaded::LoadedFiles;
 use super::{DeltaTable, FirstPlan, IfExists, MARKER, deleted_keys};
 use crate::output::faults::point;
@@ -156,6 +156,34 @@ impl Load {
             self.forget_gap_without_rows()?;
         }
         self.files.check_listing()
+    }
+
+    /// Takes the ledger back to the version from whose rows the job overwrites the table.
+    ///
+    /// # Errors
+    ///
+    /// The ledger of that version is lost, or cannot be read.
+    pub fn rewind(&mut self, version: u64) -> Result<(), FailureCause> {
+        let table = &self.table;
+        let is_earlier = Some(version) < self.first_plan.version;
+        if table.if_exists != IfExists::Overwrite || table.reads_only_new() || !is_earlier {
+            return Ok(());
+        }
+        match table.rewound_chain(version) {
+            Ok(None) => {}
+            Ok(Some(chain)) => {
+                self.files.chain = chain;
+                self.files.must_be_recorded = true;
+            }
+            Err(error) if ledger::is_lost(&error) => {
+                return Err(table.protected(&format!(
+                    "the list of the files in version {version} is lost, so later loads could \
+                     miss rows: `restore` that version first"
+                )));
+            }
+            Err(error) => return Err(table.cause(&error)),
+        }
+        Ok(())
     }
 
     /// A table without rows has none of unknown files. Finding that out reads its log again.

@@ -116,7 +116,7 @@ impl LoadedFiles {
             gap, lacks_loads, ..
         } = self.chain.history;
         let opens_gap = !self.knows_inputs && lacks_loads && gap.is_none();
-        !self.chain.is_unread && (has_files || opens_gap)
+        !self.chain.is_unread && (has_files || opens_gap || self.must_be_recorded)
     }
 
     pub(super) fn into_ledger_of_write(mut self, is_new_table: bool) -> Ledger {

@@ -306,6 +306,7 @@ fn survey(shares: &[Share]) -> Result<PlanReport, EngineError> {
         keys: vec![xxh3_64(&plan)],
         is_survey: true,
         source: None,
+        asked_versions: Vec::new(),
         plan,
         counters: Default::default(),
         // It fixes no version of a Delta table: the load begins with a later plan, and must not

@@ -1,7 +1,7 @@
 //! Finds the files that a load into a Delta table reads: the new ones among its inputs, and those
 //! of the table that it rewrites. That table is always the job's output, whatever its inputs are.
 
-use vivat_engine::{NewFiles, Target, WholeFile};
+use vivat_engine::{NewFiles, PlanReport, Target, WholeFile};
 use vivat_files::output::delta::Load;
 use vivat_files::output::delta::only_new_inputs;
 use vivat_files::source::{OwnOutput, above_glob};
@@ -73,6 +73,35 @@ fn record_files(attempt: &Attempt<'_>, load: &mut Load, inputs: &[Listed]) {
             result: None,
         });
     load.files.record_written(files, reads_other_table);
+}
+
+/// Returns the names of the inputs that are the job's own Delta table.
+pub(super) fn own_inputs(attempt: &Attempt<'_>, inputs: &[Listed]) -> Vec<String> {
+    let Some((table, _)) = table_place(attempt.step, &attempt.spec.output) else {
+        return Vec::new();
+    };
+    let own = OwnOutput::new(table, false);
+    inputs
+        .iter()
+        .filter(|input| {
+            input
+                .pattern
+                .as_ref()
+                .is_some_and(|pattern| own.is_named_by(pattern))
+        })
+        .map(|input| input.display.clone())
+        .collect()
+}
+
+/// Returns the last version of its own table that a query reads, if it names all of them.
+pub(super) fn rewound_version(own_inputs: &[String], report: &PlanReport) -> Option<u64> {
+    let versions: Option<Vec<u64>> = report
+        .asked_versions
+        .iter()
+        .filter(|(input, _)| own_inputs.contains(input))
+        .map(|(_, version)| *version)
+        .collect();
+    versions?.into_iter().max()
 }
 
 /// Takes the files that earlier jobs have read out of the inputs that `--only-new` names.

@@ -12,7 +12,7 @@ use vivat_shared::stage::{PlanWork, StagedPlan};
 use vivat_shared::table_output::TableOutput;
 
 use super::deleted_keys::remembered_keys;
-use super::load::{choose_files, first_target, list_rewritten_table};
+use super::load::{choose_files, first_target, list_rewritten_table, own_inputs, rewound_version};
 use super::plan_progress::report_progress;
 use super::staged_program;
 use crate::attempt::times::Times;
@@ -49,6 +49,7 @@ pub(crate) fn run(attempt: &Attempt<'_>, work: &PlanWork) -> Result<Outcome, Fau
         Some(_) => Prepared::default(),
         None => prepare_output(attempt)?,
     };
+    let own_inputs = own_inputs(attempt, &listed);
     let mut inputs: Vec<_> = listed
         .into_iter()
         .map(|input| whole_input(attempt, input))
@@ -75,6 +76,12 @@ pub(crate) fn run(attempt: &Attempt<'_>, work: &PlanWork) -> Result<Outcome, Fau
         load.files
             .learn(source)
             .map_err(|error| attempt.engine_fault(error))?;
+    }
+    if let Some(load) = &mut load
+        && let Some(version) = rewound_version(&own_inputs, &report)
+    {
+        load.rewind(version)
+            .map_err(|cause| attempt.unless_stopped(cause))?;
     }
     match load {
         Some(load) if report.is_survey => load
