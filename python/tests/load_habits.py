@@ -266,6 +266,7 @@ class Habits:
     # After these, a load has a reason to ask.
     DOUBTFUL = frozenset(
         {
+            "grow_and_rename",
             *("copy_file", "correct", "cut_off", "rename_and_touch", "reload_all"),
             *("foreign_create", "foreign_rewrite", "foreign_replace", "rewrite_from_export"),
         }
@@ -366,6 +367,23 @@ class Habits:
             delivery.keeps_name = True
             project.write(name, delivery)
         return bool(name)
+
+    def grow_and_rename(self) -> bool:
+        """A logger writes one more row, and then puts the date into the file's name."""
+        project = self._project
+
+        def has_one_name(delivery: Delivery) -> bool:
+            names = [name for name, other in project.files.items() if other is delivery]
+            return names == [delivery.name]
+
+        if old := self._pick(lambda one: has_one_name(one) and not one.has_equal):
+            delivery = project.files[old]
+            delivery.rows = [*delivery.rows, (next(project.numbers), delivery.rows[0][1])]
+            delivery.name = old.replace(".", "-2026-01-31.")
+            delivery.keeps_name = True
+            project.remove(old)
+            project.write(delivery.name, delivery)
+        return bool(old)
 
     def cut_off(self) -> bool:
         """A file arrives up to the middle of its last record, or else its rest arrives."""

@@ -53,6 +53,7 @@ STEPS = [
     "first snapshot again",
     "late file",
     "same line again",
+    "copied file",
 ]
 
 Message = dict[str, Any]
@@ -172,6 +173,10 @@ class Mirror:
             self.saved = random.randrange(self.saved)
         elif name == "first snapshot again":
             self.write(database.topic[:KEYS])
+        elif name == "copied file":
+            self.run()
+            original = self.folder / f"topic/{random.randrange(self.files):03}.json"
+            original.with_stem(f"{original.stem}-copy").write_bytes(original.read_bytes())
         elif name == "late file":
             self.save()
             database.change(random, database.next_lsn())

@@ -102,6 +102,13 @@ def test_files_without_rows_do_not_decide_the_types_of_a_new_table() -> None:
     assert loaded() == [1]
 
 
+def test_append_without_only_new_refuses_a_file_that_is_being_copied() -> None:
+    Path("raw/1.csv").write_text("n,v,w\n1,a,b\n2,a,b\n3,a")
+    with pytest.raises(vivat.VivatError, match="cut off within a record"):
+        vivat.write_sql("from 'raw'", "lake", "delta", append=True)
+    assert not DeltaTable.is_deltatable("lake")
+
+
 def test_column_that_one_of_the_files_lacks_is_named() -> None:
     Path("raw/1.csv").write_text("n,old\n1,a\n")
     Path("raw/2.csv").write_text("N,new\n2,b\n")
@@ -111,7 +118,7 @@ def test_column_that_one_of_the_files_lacks_is_named() -> None:
     assert "`n` is null" not in ended.stderr
     ended = load(how="--overwrite --overwrite-schema")
     says(ended, 0, "2 new files")
-    assert "is null" not in ended.stderr
+    assert "is null" not in ended.stderr and "guessed types" not in ended.stderr
 
 
 @pytest.mark.parametrize("copies", [1, 30])

@@ -6,6 +6,7 @@ import gzip
 import os
 import shlex
 import subprocess
+import warnings
 from pathlib import Path
 
 import pyarrow
@@ -183,3 +184,12 @@ def test_result_is_not_counted_again_beside_other_files(flags: str) -> None:
     assert run(QUERY.format("sales/total.csv")).endswith("\n20\n")
     keyed = f'sql "{both}" --output=sales/total.csv --overwrite --key=monday'
     assert "its own input" in run(f"{keyed} {flags.replace('--sequential', '')}", code=2)
+
+
+def test_texts_that_become_one_number_are_told_only_for_a_column_in_use() -> None:
+    Path("sales.csv").write_text("item,amount\n1.1,2\n1.10,3\n")
+    with pytest.warns(vivat.Remark, match="are one value"):
+        vivat.sql("select distinct item from 'sales.csv'")
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", vivat.Remark)
+        assert vivat.sql("select sum(amount) n from 'sales.csv'").records() == [{"n": 5}]

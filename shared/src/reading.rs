@@ -160,7 +160,7 @@ pub struct Reading {
     pub skips_bad: bool,
     /// That limit. It also allows a file that is cut off, and a log with so many foreign lines.
     pub skipped_max: u64,
-    /// The job may replace a result, so even a growing file must not end within a record. The
+    /// The job replaces or appends rows, so even a growing file must not end within a record. The
     /// worker adds this to the settings of its tasks. It isn't sent with the job.
     pub overwrites: bool,
 }

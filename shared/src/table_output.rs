@@ -55,6 +55,16 @@ pub struct MergeOptions {
     pub delete_where: Option<String>,
 }
 
+impl MergeOptions {
+    /// Returns true if `--newest-by` names Debezium's position: `lsn`, after any underscores.
+    #[must_use]
+    pub fn is_by_lsn(&self) -> bool {
+        self.newest_by
+            .as_ref()
+            .is_some_and(|name| name.trim_start_matches('_').eq_ignore_ascii_case("lsn"))
+    }
+}
+
 /// What a query says of its table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TableOutput {

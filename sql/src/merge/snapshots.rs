@@ -69,7 +69,7 @@ pub(crate) fn first_lsn(
     log: &WholeInput,
 ) -> Result<Option<i64>, EngineError> {
     match &options.newest_by {
-        Some(name) if is_called(name, "lsn") => first_maximum(log, name),
+        Some(name) if options.is_by_lsn() => first_maximum(log, name),
         Some(_) | None => Ok(None),
     }
 }

@@ -351,7 +351,7 @@ impl InspectedInput {
 
     /// Returns what the plan reports of it. Scans count the records behind a sample, except for the
     /// scan of a look, which ends early.
-    pub(crate) fn observations(&self, is_look: bool) -> Observations {
+    pub(crate) fn observations(&self, is_look: bool, used: &Selection) -> Observations {
         let mut observed = self.found.observed.clone();
         if self.is_complete() || is_look {
             observed.merge(&self.findings.observed);
@@ -375,6 +375,7 @@ impl InspectedInput {
             observed.details.extend(
                 fields
                     .iter()
+                    .filter(|field| used.has(field.name()))
                     .filter_map(|field| spellings.merged_texts(field)),
             );
         }

@@ -486,7 +486,8 @@ impl Planner<'_> {
     fn report(&self, plan_inputs: PlanInputs, stages: &Stages) -> Result<PlanReport, EngineError> {
         let mut observed = Observations::default();
         for table in &self.tables {
-            observed.merge(&table.observations(self.doubts.is_look));
+            let used = self.doubts.used.in_table(table.name());
+            observed.merge(&table.observations(self.doubts.is_look, &used));
         }
         if let Some(removal) = &stages.removal
             && let Some(old) = &removal.old
@@ -516,6 +517,7 @@ impl Planner<'_> {
         }
         if let Some(table) = &stages.table
             && plan_inputs.target.definition.is_none()
+            && plan_inputs.target.replaced.is_none()
             && self
                 .tables
                 .iter()

@@ -12,6 +12,7 @@ use vivat_shared::features::{LACKS_TABLES, needs_tables};
 use vivat_shared::ids::JobId;
 use vivat_shared::job::{JobSpec, StepInput, StepKind, StepSpec};
 use vivat_shared::reading::Reading;
+use vivat_shared::table_output::TableOutput;
 
 use crate::held::Grant;
 
@@ -126,7 +127,10 @@ fn build(
         })?;
     let mut parameters = step.parameters.clone();
     let mut reading = taken_reading(step, &mut parameters)?;
-    reading.overwrites = spec.overwrite;
+    // Only a load can add the rest of a file later.
+    let appends_once =
+        TableOutput::from_spec(spec).is_some_and(|table| table.appends && table.only_new.is_none());
+    reading.overwrites = spec.overwrite || appends_once;
     let built = vivat_programs::build(entry, &parameters, step.has_stages());
     let (checked, executable) = built.map_err(|error| error.cause())?;
     let format = step.format(spec.format);

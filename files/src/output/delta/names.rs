@@ -4,6 +4,10 @@ use vivat_engine::Compression;
 
 /// A longer number after a name is a date, and stays with its file.
 const ROTATION_DIGITS_MAX: usize = 3;
+/// A shorter number before the extension counts files, and is no date.
+const DATE_DIGITS_MIN: usize = 6;
+/// What programs add to the name of a file until it is complete.
+const PARTIAL_SUFFIXES: [&str; 5] = [".part", ".partial", ".filepart", ".crdownload", ".tmp"];
 
 /// Returns a path without a suffix like `.gz`.
 pub(super) fn stem(path: &str) -> &str {
@@ -50,8 +54,34 @@ fn is_padded(digits: &str) -> bool {
     digits.len() > 1 && digits.starts_with('0')
 }
 
-/// Returns true if a rotation of logs could have renamed `old` to `new`.
+/// Returns the paths that a file may have had while it was written: `a.csv.part` for `a.csv`, and
+/// `app.log` for `app-2026-01-31.log`.
+pub(super) fn former_paths(path: &str) -> Vec<String> {
+    let path = stem(path);
+    let mut paths = Vec::from(PARTIAL_SUFFIXES.map(|suffix| format!("{path}{suffix}")));
+    let Some((name, extension)) = path.rsplit_once('.').filter(|(_, end)| !end.contains('/'))
+    else {
+        return paths;
+    };
+
+    let mut digits = 0;
+    for (start, letter) in name.char_indices().rev() {
+        if letter.is_ascii_digit() {
+            digits += 1;
+        } else if !"-._".contains(letter) {
+            break;
+        } else if digits >= DATE_DIGITS_MIN {
+            paths.push(format!("{}.{extension}", &name[..start]));
+        }
+    }
+    paths
+}
+
+/// Returns true if a rotation of logs, or the end of a download, could have renamed `old` to `new`.
 pub(super) fn is_rotation(old: &str, new: &str) -> bool {
+    if former_paths(new).iter().any(|former| former == stem(old)) {
+        return true;
+    }
     let Some(new) = Rotated::parse(new) else {
         return false;
     };
@@ -125,12 +155,15 @@ mod tests {
             ("/a.log", "/a.log.1"),
             ("/a.log.9", "/a.log.10.gz"),
             ("/a2.log", "/a2.log-2026-01-31.zst"),
+            ("/a-2.log", "/a-2-2026-01-31.log.gz"),
+            ("/a.csv.part", "/a.csv"),
         ] {
             assert!(is_rotation(old, new), "{old} {new}");
             assert!(!is_rotation(new, old), "{old} {new}");
         }
         assert!(!is_rotation("/a.log-20260130", "/a.log-20260131"));
         assert!(!is_rotation("/in/1", "/in/2"));
+        assert!(!is_rotation("/day-1.csv", "/day-1-2.csv"));
         assert!(!is_rotation("/stock.001", "/stock.002"));
         assert!(!is_rotation("/a.1.csv", "/a.2.csv"));
     }

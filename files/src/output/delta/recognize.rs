@@ -21,7 +21,9 @@ use vivat_shared::job::is_url;
 
 use super::content::{Content, Likeness};
 use super::ledger::{Chain, LoadedFile};
-use super::names::{Relative, Rotated, file_stem, is_packed, is_rotation, is_series, stem};
+use super::names::{
+    Relative, Rotated, file_stem, former_paths, is_packed, is_rotation, is_series, stem,
+};
 
 /// An input is compared with so many loaded files for each of its traits.
 const MATCHES_MAX: usize = 1_000;
@@ -133,6 +135,8 @@ struct Suspect<'l> {
     candidate: &'l Candidate,
     /// The candidate's path at each place of the table, without a suffix of compression.
     stems: Vec<String>,
+    /// The names that those may have had while the file was written.
+    former_stems: Vec<String>,
     /// The file at its own path comes first.
     related: Vec<&'l LoadedFile>,
     /// The candidate has a name like `app.log.2`, and a load has read `app.log`.
@@ -158,6 +162,7 @@ impl Suspect<'_> {
         let now = &self.candidate.now;
         let with_any_size = is_packed(&now.path) && now.unpacked.is_none() && !is_url(&now.path);
         let mut all: Vec<_> = traits(now, with_any_size).collect();
+        all.extend(self.former_stems.iter().map(|former| Trait::Stem(former)));
         for own in &self.stems {
             all.push(Trait::Stem(own));
             if let Some(name) = Rotated::parse(own) {
@@ -211,6 +216,7 @@ impl<'l> Recognizer<'l> {
                     .any(|name| self.chain.file(name.live).is_some());
                 Suspect {
                     candidate,
+                    former_stems: stems.iter().flat_map(|own| former_paths(own)).collect(),
                     stems,
                     related: Vec::new(),
                     has_live_log,
@@ -278,7 +284,9 @@ impl<'l> Recognizer<'l> {
             let is_rotated = suspect.is_rotation_of(loaded);
             let is_dated = has_same_time(now, loaded);
             let may_have_moved = is_rotated || is_dated && !is_series(&loaded.path, &now.path);
-            if !(is_named || may_have_moved && self.has_left(loaded, changed)) {
+            // The original of a copied project may still have the file under its old name.
+            let is_of_original = is_rotated && !is_rotation(&loaded.path, &now.path);
+            if !(is_named || is_of_original || may_have_moved && self.has_left(loaded, changed)) {
                 continue;
             }
 

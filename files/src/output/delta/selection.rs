@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use vivat_engine::{EngineError, WholeFile};
+use vivat_shared::table_output::MergeOptions;
 
 use super::content::{Budget, Front, is_only_header};
 use super::cut_off;
@@ -110,6 +111,11 @@ impl LoadedFiles {
             }
             Finding::Equal(before) => {
                 let merge = self.output.merge.as_ref();
+                // An incremental snapshot has no position, so its copy would beat later changes.
+                if merge.is_some_and(MergeOptions::is_by_lsn) {
+                    self.note_loaded(now, before);
+                    return Ok(false);
+                }
                 // Neither can change a row that the table has.
                 if merge.is_some_and(|merge| merge.newest_by.is_some()) || is_only_header(whole)? {
                     return Ok(true);
