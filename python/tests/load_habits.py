@@ -372,17 +372,17 @@ class Habits:
         """A logger writes one more row, and then puts the date into the file's name."""
         project = self._project
 
-        def has_one_name(delivery: Delivery) -> bool:
+        def is_untouched(delivery: Delivery) -> bool:
             names = [name for name, other in project.files.items() if other is delivery]
-            return names == [delivery.name]
+            return names == [delivery.name] and not delivery.has_equal and not delivery.keeps_name
 
-        if old := self._pick(lambda one: has_one_name(one) and not one.has_equal):
+        if old := self._pick(is_untouched):
             delivery = project.files[old]
             delivery.rows = [*delivery.rows, (next(project.numbers), delivery.rows[0][1])]
-            delivery.name = old.replace(".", "-2026-01-31.")
+            # With another name and other rows, it would be a new file to any program.
             delivery.keeps_name = True
             project.remove(old)
-            project.write(delivery.name, delivery)
+            project.write(old.replace(".", "-2026-01-31."), delivery)
         return bool(old)
 
     def cut_off(self) -> bool:

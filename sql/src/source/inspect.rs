@@ -7,6 +7,7 @@ use vivat_engine::{CancelFlag, EngineError, INSPECTED_BYTES, ResultKind, WholeFi
 use vivat_shared::attempt::counters;
 use vivat_shared::details::{EmptyInput, Observations};
 use vivat_shared::reading::TableFormat;
+use vivat_shared::table_remark::TableRemark;
 
 use super::inferred::Inferred;
 use super::overrides::Overrides;
@@ -351,7 +352,7 @@ impl InspectedInput {
 
     /// Returns what the plan reports of it. Scans count the records behind a sample, except for the
     /// scan of a look, which ends early.
-    pub(crate) fn observations(&self, is_look: bool, used: &Selection) -> Observations {
+    pub(crate) fn observations(&self, is_look: bool) -> Observations {
         let mut observed = self.found.observed.clone();
         if self.is_complete() || is_look {
             observed.merge(&self.findings.observed);
@@ -370,16 +371,21 @@ impl InspectedInput {
                 input: input.to_owned(),
             });
         }
-        if self.settings.consumer == Consumer::Sql && self.format == Some(TableFormat::Csv) {
-            let (fields, spellings) = (self.found.schema.fields(), &self.findings.spellings);
-            observed.details.extend(
-                fields
-                    .iter()
-                    .filter(|field| used.has(field.name()))
-                    .filter_map(|field| spellings.merged_texts(field)),
-            );
-        }
         observed
+    }
+
+    /// Returns a remark for each of these columns whose type makes one number of two texts.
+    pub(crate) fn merged_texts(&self, columns: &Selection) -> Vec<TableRemark> {
+        if self.settings.consumer != Consumer::Sql || self.format != Some(TableFormat::Csv) {
+            return Vec::new();
+        }
+        self.found
+            .schema
+            .fields()
+            .iter()
+            .filter(|field| columns.has(field.name()))
+            .filter_map(|field| self.findings.spellings.merged_texts(field))
+            .collect()
     }
 
     pub(crate) fn planned(&self) -> Result<PlannedTable, EngineError> {

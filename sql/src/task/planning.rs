@@ -483,11 +483,29 @@ impl Planner<'_> {
         Ok(inputs)
     }
 
+    /// Returns the remarks on texts that have become one number, in the columns that are in use.
+    fn merged_texts(&self) -> Result<Vec<TableRemark>, EngineError> {
+        let remarks_on = |used: &UsedColumns| -> Vec<TableRemark> {
+            self.tables
+                .iter()
+                .flat_map(|table| table.merged_texts(&used.in_table(table.name())))
+                .collect()
+        };
+        // Finding the uses plans the query again, so that is done only for a remark.
+        let all = remarks_on(&UsedColumns::default());
+        if all.is_empty() || self.script.describes() {
+            return Ok(all);
+        }
+        let logical = self.runtime.plan(self.script.logical(&self.inputs()?))?;
+        Ok(logical.map_or(all, |logical| {
+            remarks_on(&UsedColumns::from_plan(logical.query()))
+        }))
+    }
+
     fn report(&self, plan_inputs: PlanInputs, stages: &Stages) -> Result<PlanReport, EngineError> {
         let mut observed = Observations::default();
         for table in &self.tables {
-            let used = self.doubts.used.in_table(table.name());
-            observed.merge(&table.observations(self.doubts.is_look, &used));
+            observed.merge(&table.observations(self.doubts.is_look));
         }
         if let Some(removal) = &stages.removal
             && let Some(old) = &removal.old
@@ -498,6 +516,7 @@ impl Planner<'_> {
         let remarks = self.script.text_values.uses().remarks;
         details.extend(remarks.into_iter().filter(TableRemark::is_doubt));
         details.merge(&self.as_written.details());
+        details.extend(self.merged_texts()?);
         // The optimizer has computed the constants.
         details.extend(stages.suspects.remarks());
         if self

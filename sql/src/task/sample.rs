@@ -17,7 +17,7 @@ use vivat_shared::job::InputFormat;
 
 use super::batches;
 use super::runtime::TaskRuntime;
-use crate::source::{Access, Extra, Selection, Settings, Table};
+use crate::source::{Access, Extra, Settings, Table};
 
 const SAMPLE_ROWS: usize = 20_000;
 /// Each file of a store takes a request or two.
@@ -64,7 +64,7 @@ pub fn sample_delta(listed: Vec<WholeFile>, path: &Path) -> Result<DeltaTotals, 
             version: planned.delta().map_or(0, |facts| facts.version),
             files: planned.files().count() as u64,
             bytes: planned.bytes(),
-            rows: Figures(&inspected.observations(false, &Selection::All).counters).records_read(),
+            rows: Figures(&inspected.observations(false).counters).records_read(),
         };
         let written = async {
             let table = Table::new(planned, Settings::default(), Extra::None, Arc::new(|_| 1))?;
