@@ -161,6 +161,8 @@ pub struct PlanReport {
     pub source: Option<SourceReport>,
     /// Each input as the user wrote it, with the version of a Delta table if the query names one.
     pub asked_versions: Vec<(String, Option<u64>)>,
+    /// The query gives no rows whatever its tables have, as with `limit 0`.
+    pub is_always_empty: bool,
 }
 
 /// One task of a stage.

@@ -28,7 +28,7 @@ from seeds import search_runs
 from vivat._client.command import binary
 
 # These have found faults.
-GATE_SEEDS = [6031, 6039, 6057, 6086, 6310]
+GATE_SEEDS = [6031, 6039, 6057, 6086, 6310, 1_000_094]
 # Together they have every ingredient.
 COVERING_SEEDS = [*GATE_SEEDS, 2, 3, 8, 17, 24, 30, 36, 109, 320]
 REFUSALS_MAX = 5
@@ -97,6 +97,7 @@ class Mirror:
         self.flags: list[str] = []
         self.key_is_text = False
         self.parses_dates = False
+        self.confirms = False
         (folder / "feed").mkdir()
         if feed.first_rows:
             self.create_table()
@@ -163,11 +164,13 @@ class Mirror:
             )
             flags = [f"--newest-by={','.join(self.feed.version_names())}", *self.flags]
             flags += ["--table=feed=feed", "--only-new=feed", "--delete-where=op = 'D'"]
+            flags += ["--yes"] * self.confirms
             flags += ["--add-columns"] * self.has_extra()
             flags += ["--split-size=4KiB"] * ("large file" in self.feed.extras)
             before = self.version()
             code, said = self.vivat(query, "--merge-on=k", *flags)
             if code == 0:
+                self.confirms = False
                 return said
             if self.version() != before:
                 raise Fault("a refusal has changed the table", said)
@@ -183,7 +186,11 @@ class Mirror:
             new = self.files[self.loaded :]
             self.files[self.loaded :] = [[one for one in file if not one.has_nan] for file in new]
             return "correct the input"
-        if "strptime(v, " in message and self.feed.chosen["version"] in feeds.PATTERNS:
+        if "if such changes are the newer ones, add --yes" in message:
+            self.leave_out_late_changes()
+            self.confirms = True
+            return "confirm the order"
+        if "`strptime(v, " in message and self.feed.chosen["version"] in feeds.PATTERNS:
             self.parse_dates()
             return "parse dates"
         if lacking := re.search(r"(\d{3})\.(\w+): .* `(after\.)?note`.* correct the file", message):
@@ -201,6 +208,17 @@ class Mirror:
             self.first_rows, self.loaded, self.key_is_text = [], 0, True
             return "load anew"
         raise Fault("a refusal has no advice to follow", message)
+
+    def leave_out_late_changes(self) -> None:
+        deletes = [one for file in self.files[: self.loaded] for one in file if one.deletes]
+
+        def is_late(change: Change) -> bool:
+            return any(
+                one.key.value == change.key.value and one.line > change.line for one in deletes
+            )
+
+        new = self.files[self.loaded :]
+        self.files[self.loaded :] = [[one for one in file if not is_late(one)] for file in new]
 
     def follow_with(self, *words: str) -> None:
         code, said = self.vivat(*words)

@@ -495,6 +495,8 @@ def test_file_of_a_write_is_new_if_that_had_no_rows_and_in_doubt_if_it_had_a_fil
 
     vivat.write_sql("from 'lake'", "copy", "delta")
     says(load(lake="copy"), 4, "no list of the files")
+    vivat.write_sql("from 'lake' where n > 9", "lake", "delta", overwrite=True)
+    says(load(), 0, "no new files, 2 loaded before")
     vivat.write_sql("from 'lake' limit 0", "lake", "delta", overwrite=True)
     says(load(), 0, "2 new files")
 

@@ -174,7 +174,7 @@ def test_table_has_the_rows_of_sqlite_after_each_merge_and_restore(
         pytest.skip("kills and rivals, because the binary has no failpoints")
 
 
-@pytest.mark.parametrize("seeds", search_runs(range(8), range(120)))
+@pytest.mark.parametrize("seeds", search_runs([*range(8), 1_000_004], range(120)))
 def test_table_has_the_newest_changes_whatever_people_do_between_runs(
     seeds: Sequence[int], tmp_path: Path
 ) -> None:

@@ -152,6 +152,11 @@ pub(crate) fn no_rows(schema: SchemaRef) -> Plan {
     Arc::new(EmptyExec::new(schema))
 }
 
+/// Returns true if the optimizer has found that a query gives no rows, whatever its tables have.
+pub(crate) fn is_always_empty(plan: &Plan) -> bool {
+    plan.is::<EmptyExec>()
+}
+
 /// Returns an operator that makes one batch.
 pub(crate) fn one_batch<F: Future<Output = Result<RecordBatch>> + Send + 'static>(
     schema: SchemaRef,

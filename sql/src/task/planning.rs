@@ -23,6 +23,7 @@ use crate::dialect::syntax::{SqlError, with_empty_input};
 use crate::dialect::text_values::TextUses;
 use crate::differences::forget_notes;
 use crate::errors::unknown_column;
+use crate::leaf::is_always_empty;
 use crate::merge::LackingFiles;
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
@@ -553,6 +554,7 @@ impl Planner<'_> {
             is_survey: false,
             source: None,
             asked_versions: Vec::new(),
+            is_always_empty: is_always_empty(stages.whole()),
             plan: StoredPlan {
                 plan_inputs,
                 digest,

@@ -44,6 +44,7 @@ impl StagedProgram for Words {
             is_survey: false,
             source: None,
             asked_versions: Vec::new(),
+            is_always_empty: false,
             plan: paths.join("\n").into_bytes(),
             counters: Counters::new(),
         })

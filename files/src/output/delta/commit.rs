@@ -341,7 +341,8 @@ impl DeltaTable {
     ) -> io::Result<Rebase> {
         let commit = &staged.commit;
         let has_no_rows = commit.files.is_empty() && !self.reads_only_new();
-        if has_no_rows && matches!(commit.removes, Removes::All) {
+        let overwrites = matches!(commit.removes, Removes::All);
+        if has_no_rows && overwrites && !self.reads_table {
             let last = log.transaction(ledger::APPLICATION)?;
             return Ok(Rebase::Done(Box::new(empty_ledger(self, last))));
         }
@@ -351,7 +352,7 @@ impl DeltaTable {
             StagedLedger::Written(_, own) => own,
         };
         // A query like `limit 0` reads its files only for their columns.
-        if has_no_rows {
+        if has_no_rows && !overwrites {
             return Ok(Rebase::Dropped);
         }
         // The ledger would hide what another tool has done since the plan.

@@ -158,6 +158,14 @@ impl Load {
         self.files.check_listing()
     }
 
+    /// Lets an overwrite forget all files, because its query reads the table only for its columns.
+    pub fn truncate(&mut self) {
+        if self.table.if_exists == IfExists::Overwrite && !self.table.reads_only_new() {
+            self.files.overwrites = true;
+            self.files.recorded.clear();
+        }
+    }
+
     /// Takes the ledger back to the version from whose rows the job overwrites the table.
     ///
     /// # Errors

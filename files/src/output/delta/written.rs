@@ -51,8 +51,7 @@ fn adds_to(chain: &Chain, file: &LoadedFile) -> bool {
     }
 }
 
-/// Returns the ledger of an overwrite that leaves no rows. It forgets all files, even if the
-/// query has read the table.
+/// Returns the ledger of an overwrite from other inputs that leaves no rows.
 pub(super) fn empty_ledger(table: &DeltaTable, last: Option<i64>) -> Ledger {
     let mut chain = last.map_or_else(Chain::default, Chain::unread);
     chain.history.add_place(&table_place(&table.place));

@@ -307,6 +307,7 @@ fn survey(shares: &[Share]) -> Result<PlanReport, EngineError> {
         is_survey: true,
         source: None,
         asked_versions: Vec::new(),
+        is_always_empty: false,
         plan,
         counters: Default::default(),
         // It fixes no version of a Delta table: the load begins with a later plan, and must not

@@ -77,11 +77,13 @@ pub(crate) fn run(attempt: &Attempt<'_>, work: &PlanWork) -> Result<Outcome, Fau
             .learn(source)
             .map_err(|error| attempt.engine_fault(error))?;
     }
-    if let Some(load) = &mut load
-        && let Some(version) = rewound_version(&own_inputs, &report)
-    {
-        load.rewind(version)
-            .map_err(|cause| attempt.unless_stopped(cause))?;
+    if let Some(load) = &mut load {
+        if report.is_always_empty {
+            load.truncate();
+        } else if let Some(version) = rewound_version(&own_inputs, &report) {
+            load.rewind(version)
+                .map_err(|cause| attempt.unless_stopped(cause))?;
+        }
     }
     match load {
         Some(load) if report.is_survey => load
