@@ -37,6 +37,14 @@ enum Known<'r> {
     Moved(&'r Record),
 }
 
+/// An input of another job whose records stay.
+struct Staying {
+    /// The input is known to exist no more.
+    is_gone: bool,
+    /// The hash of its present path, if its folder has moved.
+    new_path_hash: Option<String>,
+}
+
 impl<'r> Known<'r> {
     fn record(self) -> &'r Record {
         match self {
@@ -79,7 +87,7 @@ impl Earlier {
             .collect();
 
         let mut others = Others {
-            may_be_named: listing.keeps_all || staying.values().any(|is_gone| !is_gone),
+            may_be_named: listing.keeps_all || staying.values().any(|input| !input.is_gone),
             ..Others::default()
         };
         let by_name: HashMap<&str, &Input> = inputs
@@ -90,13 +98,21 @@ impl Earlier {
             .iter()
             .filter_map(|input| Some((inode_of(input.stamp.as_deref()?)?, &**input)))
             .collect();
-        for (input, is_gone) in staying {
+        for (
+            input,
+            Staying {
+                is_gone,
+                new_path_hash,
+            },
+        ) in staying
+        {
             let candidates = self.records.remove(&input).unwrap_or_default();
             for candidate in candidates.into_iter().filter(|known| known.is_committed) {
                 let mut record = candidate.record;
                 if is_gone && has_new_name(&record, &by_inode) {
                     continue;
                 }
+                record.path_hash = new_path_hash.clone().or(record.path_hash);
                 record.gives_way = is_gone || is_succeeded(&record, &by_name, &listing.output);
                 self.keep_other(&mut record)?;
                 if !record.gives_way || !record.files.is_empty() {
@@ -175,13 +191,13 @@ impl Earlier {
         known
     }
 
-    /// Returns the inputs of other jobs whose records stay, and whether each is known to be gone.
+    /// Returns the inputs of other jobs whose records stay.
     fn find_staying(
         &self,
         inputs: &[&mut Input],
         known: &[Option<Known<'_>>],
         listing: &Listing<'_>,
-    ) -> HashMap<String, bool> {
+    ) -> HashMap<String, Staying> {
         let found = known.iter().flatten().map(|known| &known.record().input);
         let listed = inputs.iter().map(|input| &input.file.display);
         let named: HashSet<&String> = found.chain(listed).chain(&listing.failed).collect();
@@ -212,10 +228,29 @@ impl Earlier {
         // In another directory of the same tree, equal spellings are a coincidence.
         scope.has_moved &= !is_respelled;
 
+        // Later jobs see no move any more, because this one gives its own inputs their new paths.
+        let moved_folders: HashSet<PathBuf> = if scope.has_moved {
+            inputs
+                .iter()
+                .filter_map(|input| top_folder(&input.file.display))
+                .collect()
+        } else {
+            HashSet::new()
+        };
         let mut staying = HashMap::new();
         for record in unlisted {
             if listing.keeps_all || !scope.would_find(record) {
-                staying.insert(record.input.clone(), scope.is_gone(record));
+                let has_moved =
+                    top_folder(&record.input).is_some_and(|top| moved_folders.contains(&top));
+                let input = Staying {
+                    is_gone: scope.is_gone(record),
+                    new_path_hash: if has_moved {
+                        scope.path_hash(record)
+                    } else {
+                        None
+                    },
+                };
+                staying.insert(record.input.clone(), input);
             }
         }
         staying
@@ -249,6 +284,15 @@ impl Earlier {
             }
         }
     }
+}
+
+/// Returns the first name of a relative path.
+fn top_folder(typed: &str) -> Option<PathBuf> {
+    let path = without_dots(typed);
+    path.iter()
+        .next()
+        .filter(|top| *top != "/")
+        .map(PathBuf::from)
 }
 
 /// Returns true if a record and an input are local files with different real paths.

@@ -161,6 +161,12 @@ impl<'l> Scope<'l> {
         })
     }
 
+    /// Returns the hash of the path that a local input has now.
+    pub(super) fn path_hash(&mut self, record: &Record) -> Option<String> {
+        let path = self.locate(record)?;
+        Some(hash_path(&self.real_path(&path)))
+    }
+
     fn is_below(&self, roots: &HashMap<PathBuf, Vec<Root>>, path: &Path) -> bool {
         path.ancestors().skip(1).any(|folder| {
             let rest = path.strip_prefix(folder).unwrap_or(path);
