@@ -1,20 +1,20 @@
 //! The plan attempt of a query.
 
+mod report;
+
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::DataFusionError;
 use vivat_engine::{EngineError, PlanReport, PlanTask, Target, WholeInput};
-use vivat_shared::attempt::counters::MAP_INPUT_BYTES;
-use vivat_shared::details::{AbsentColumn, Details, Observations, TerminalResult, WidenedColumn};
+use vivat_shared::details::{Details, TerminalResult, WidenedColumn};
 use vivat_shared::shown::shown;
 use vivat_shared::table_output::Operation;
-use vivat_shared::table_remark::{TableRemark, Topic};
+use vivat_shared::table_remark::Topic;
 
 use super::doubts::{Doubts, is_wrong_name};
 use super::guessed_columns::guessed_columns;
 use super::load::{LoadPlan, try_logical};
 use super::merge_check::MergeCheck;
 use super::rewritten::open_rewritten;
-use super::stored_plan::StoredPlan;
 use super::survey::{Surveyor, Unplanned};
 use crate::as_written::{AsWritten, Next, declare_types};
 use crate::choices::{Samples, Switches};
@@ -23,7 +23,6 @@ use crate::dialect::syntax::{SqlError, with_empty_input};
 use crate::dialect::text_values::TextUses;
 use crate::differences::forget_notes;
 use crate::errors::unknown_column;
-use crate::leaf::is_always_empty;
 use crate::merge::LackingFiles;
 use crate::plan::logical::Logical;
 use crate::plan::script::{PlanInputs, Script};
@@ -482,87 +481,6 @@ impl Planner<'_> {
             table.may_guess = task.may_guess() && !self.doubts.limited.contains(&table.name);
         }
         Ok(inputs)
-    }
-
-    /// Returns the remarks on texts that have become one number, in the columns that are in use.
-    fn merged_texts(&self) -> Result<Vec<TableRemark>, EngineError> {
-        let remarks_on = |used: &UsedColumns| -> Vec<TableRemark> {
-            self.tables
-                .iter()
-                .flat_map(|table| table.merged_texts(&used.in_table(table.name())))
-                .collect()
-        };
-        // Finding the uses plans the query again, so that is done only for a remark.
-        let all = remarks_on(&UsedColumns::default());
-        if all.is_empty() || self.script.describes() {
-            return Ok(all);
-        }
-        let logical = self.runtime.plan(self.script.logical(&self.inputs()?))?;
-        Ok(logical.map_or(all, |logical| {
-            remarks_on(&UsedColumns::from_plan(logical.query()))
-        }))
-    }
-
-    fn report(&self, plan_inputs: PlanInputs, stages: &Stages) -> Result<PlanReport, EngineError> {
-        let mut observed = Observations::default();
-        for table in &self.tables {
-            observed.merge(&table.observations(self.doubts.is_look));
-        }
-        if let Some(removal) = &stages.removal
-            && let Some(old) = &removal.old
-        {
-            observed.count(&[(MAP_INPUT_BYTES.to_owned(), old.read_bytes())].into());
-        }
-        let details = &mut observed.details;
-        let remarks = self.script.text_values.uses().remarks;
-        details.extend(remarks.into_iter().filter(TableRemark::is_doubt));
-        details.merge(&self.as_written.details());
-        details.extend(self.merged_texts()?);
-        // The optimizer has computed the constants.
-        details.extend(stages.suspects.remarks());
-        if self
-            .tables
-            .iter()
-            .any(|table| self.doubts.stays_unchecked(table))
-        {
-            details.add(&TableRemark::new(Topic::FirstRecords, "", ["", ""]));
-        }
-
-        if stages.merge.is_none()
-            && let Some(table) = &stages.table
-        {
-            details.extend(table.absent_columns().map(|field| AbsentColumn {
-                name: field.name().clone(),
-            }));
-        }
-        if let Some(table) = &stages.table
-            && plan_inputs.target.definition.is_none()
-            && plan_inputs.target.replaced.is_none()
-            && self
-                .tables
-                .iter()
-                .any(|table| table.is_text() && table.bytes() > 0)
-        {
-            details.merge(&table.guessed_types(&self.guessed_columns));
-        }
-
-        let digest = stages.digest();
-        Ok(PlanReport {
-            stages: stages.specs(),
-            operators: stages.operators(),
-            keys: stages.keys(&plan_inputs),
-            is_survey: false,
-            source: None,
-            asked_versions: Vec::new(),
-            is_always_empty: is_always_empty(stages.whole()),
-            plan: StoredPlan {
-                plan_inputs,
-                digest,
-            }
-            .encode()?,
-            counters: observed.counters,
-            details: observed.details,
-        })
     }
 }
 
