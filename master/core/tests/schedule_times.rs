@@ -316,7 +316,7 @@ fn moved_line_appends_each_period_once() {
 fn check_moves(put: &str, run: &str) {
     let mut runner = cluster(&[put]);
     succeed(&mut runner, run);
-    let schedule = runner.state().schedules().get("a").unwrap();
+    let schedule = runner.state().schedules().get("a").expect("it was put");
     // The periods of the job begin five seconds before the former due times.
     let fill = |due: Due| {
         let mut job = schedule.spec.job.clone();

@@ -8,7 +8,7 @@ use vivat_engine::{EngineError, PlanReport, PlanTask, Target, WholeInput};
 use vivat_shared::details::{Details, TerminalResult, WidenedColumn};
 use vivat_shared::shown::shown;
 use vivat_shared::table_output::Operation;
-use vivat_shared::table_remark::Topic;
+use vivat_shared::table_remark::{TableRemark, Topic};
 
 use super::doubts::{Doubts, is_wrong_name};
 use super::guessed_columns::guessed_columns;
@@ -118,9 +118,8 @@ pub(super) fn plan(
         (plan_inputs, stages) = planner.plan(wanted.parts)?;
         planner.check_query_of_merge(lacking, &stages)?;
     }
-    let mut report = planner.report(plan_inputs, &stages)?;
+    let mut report = planner.report(plan_inputs, &stages, asked_versions)?;
     report.details.extend(versions.chosen);
-    report.asked_versions = asked_versions;
     if let Some(load) = planner.load()? {
         report.details.merge(&absent_keys);
         report.details.extend(load.widened_columns()?);

@@ -36,6 +36,7 @@ impl Planner<'_> {
         &self,
         plan_inputs: PlanInputs,
         stages: &Stages,
+        asked_versions: Vec<(String, Option<u64>)>,
     ) -> Result<PlanReport, EngineError> {
         let mut observed = Observations::default();
         for table in &self.tables {
@@ -86,7 +87,7 @@ impl Planner<'_> {
             keys: stages.keys(&plan_inputs),
             is_survey: false,
             source: None,
-            asked_versions: Vec::new(),
+            asked_versions,
             is_always_empty: is_always_empty(stages.whole()),
             plan: StoredPlan {
                 plan_inputs,

@@ -93,8 +93,29 @@ pub(super) fn own_inputs(attempt: &Attempt<'_>, inputs: &[Listed]) -> Vec<String
         .collect()
 }
 
+/// Tells the table's ledger what the query's plan has found.
+pub(super) fn note_plan(
+    attempt: &Attempt<'_>,
+    load: &mut Load,
+    own_inputs: &[String],
+    report: &PlanReport,
+) -> Result<(), Fault> {
+    if let Some(source) = &report.source {
+        load.files
+            .learn(source)
+            .map_err(|error| attempt.engine_fault(error))?;
+    }
+    if report.is_always_empty {
+        load.truncate();
+    } else if let Some(version) = rewound_version(own_inputs, report) {
+        load.rewind(version)
+            .map_err(|cause| attempt.unless_stopped(cause))?;
+    }
+    Ok(())
+}
+
 /// Returns the last version of its own table that a query reads, if it names all of them.
-pub(super) fn rewound_version(own_inputs: &[String], report: &PlanReport) -> Option<u64> {
+fn rewound_version(own_inputs: &[String], report: &PlanReport) -> Option<u64> {
     let versions: Option<Vec<u64>> = report
         .asked_versions
         .iter()

@@ -12,7 +12,7 @@ use vivat_shared::stage::{PlanWork, StagedPlan};
 use vivat_shared::table_output::TableOutput;
 
 use super::deleted_keys::remembered_keys;
-use super::load::{choose_files, first_target, list_rewritten_table, own_inputs, rewound_version};
+use super::load::{choose_files, first_target, list_rewritten_table, note_plan, own_inputs};
 use super::plan_progress::report_progress;
 use super::staged_program;
 use crate::attempt::times::Times;
@@ -72,18 +72,8 @@ pub(crate) fn run(attempt: &Attempt<'_>, work: &PlanWork) -> Result<Outcome, Fau
     });
     let report = report.map_err(|error| stage_fault(attempt, error))?;
 
-    if let (Some(load), Some(source)) = (&mut load, &report.source) {
-        load.files
-            .learn(source)
-            .map_err(|error| attempt.engine_fault(error))?;
-    }
     if let Some(load) = &mut load {
-        if report.is_always_empty {
-            load.truncate();
-        } else if let Some(version) = rewound_version(&own_inputs, &report) {
-            load.rewind(version)
-                .map_err(|cause| attempt.unless_stopped(cause))?;
-        }
+        note_plan(attempt, load, &own_inputs, &report)?;
     }
     match load {
         Some(load) if report.is_survey => load
