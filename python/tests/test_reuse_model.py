@@ -24,7 +24,7 @@ from seeds import CHOSEN_SEEDS
 
 from vivat._client.command import binary
 
-GATE_SEEDS = [*range(40), 1_000_272]
+GATE_SEEDS = [*range(40), 1_000_272, 2_001_035]
 STEPS = 10
 DEADLINE_SECONDS = 120
 FOLDERS = ["in", "in/x", "in/x/deep", "in/y"]

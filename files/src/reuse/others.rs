@@ -86,6 +86,9 @@ impl Earlier {
             })
             .collect();
 
+        if staying.values().any(|input| input.new_path_hash.is_some()) {
+            self.update_paths(inputs);
+        }
         let mut others = Others {
             may_be_named: listing.keeps_all || staying.values().any(|input| !input.is_gone),
             ..Others::default()
@@ -125,6 +128,21 @@ impl Earlier {
             others.numbers = numbers;
         }
         Ok(others)
+    }
+
+    /// Gives the records of these inputs their present paths. After `mv`, the files look unchanged,
+    /// so nothing else would.
+    fn update_paths(&mut self, inputs: &[&mut Input]) {
+        for input in inputs {
+            for candidate in self
+                .records
+                .get_mut(&input.file.display)
+                .into_iter()
+                .flatten()
+            {
+                candidate.record.path_hash = input.path_hash();
+            }
+        }
     }
 
     /// Returns the best record of each input.
@@ -228,7 +246,7 @@ impl Earlier {
         // In another directory of the same tree, equal spellings are a coincidence.
         scope.has_moved &= !is_respelled;
 
-        // Later jobs see no move any more, because this one gives its own inputs their new paths.
+        // Later jobs see no move any more, because this job's inputs get their new paths.
         let moved_folders: HashSet<PathBuf> = if scope.has_moved {
             inputs
                 .iter()
