@@ -66,11 +66,12 @@ fn only_the_result_is_skipped_and_only_if_no_input_names_it() {
     for input in ["in/{a.txt,out}", "in/a.txt in/out", "in/latest in/a.txt"] {
         folder.refuses(&line(input), 1, COUNTS_AGAIN);
     }
+    // The commit keeps the user's file, whose words are in the result already.
+    folder.refuses(&line("in/out"), 1, COUNTS_AGAIN);
+    fs::remove_file(dir.join("in/out/mine")).unwrap();
     for input in ["in/out", "in/out/part-*", "in/latest"] {
         folder.run(&line(input), 0);
     }
-    write(dir, "in/out/mine.txt", "cat");
-    folder.refuses(&line("in/out"), 1, COUNTS_AGAIN);
     folder.run(
         &format!("each in/out/p* --output in/out --reuse {SHOUT}"),
         0,
