@@ -282,6 +282,8 @@ impl LeaderClient {
             };
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
+                // A master that was not asked may trust this client.
+                all_barred = false;
                 break;
             }
             miss = match self.attempt(&endpoint, per_try.min(left), call).await {
