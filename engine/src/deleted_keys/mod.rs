@@ -44,7 +44,7 @@ pub fn short_hash(hash: u128) -> u64 {
 /// The deleted keys of one version of a table.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct KeyList {
-    /// The generation rises with each list. Of several records of a key, that of the last generation counts.
+    /// The number rises with each list. Of several records of a key, the last generation counts.
     pub generation: u64,
     /// The ids of the last lists from which this one has grown.
     pub ancestors: Vec<i64>,
