@@ -43,7 +43,7 @@ pub struct OwnOutput {
     tables: Tables,
     /// The first input of the current table that names files of the earlier result.
     replaced: RefCell<Option<String>>,
-    /// That table has a file that is no part of the earlier result.
+    /// True if the current table has a file that the earlier result does not list.
     has_other_files: Cell<bool>,
 }
 
