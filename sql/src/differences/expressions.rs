@@ -52,6 +52,15 @@ pub(crate) fn has_watch(expr: &Arc<dyn PhysicalExpr>) -> bool {
         || expr.children().into_iter().any(has_watch)
 }
 
+/// Returns the operand of a watch that passes its value on, or else the expression itself.
+pub(crate) fn unwatched(expr: &Arc<dyn PhysicalExpr>) -> &Arc<dyn PhysicalExpr> {
+    let watch = ScalarFunctionExpr::try_downcast_func::<Watch>(expr.as_ref());
+    match watch.map(ScalarFunctionExpr::args) {
+        Some([operand]) => unwatched(operand),
+        _ => expr,
+    }
+}
+
 impl FunctionRewrite for Suspects {
     fn name(&self) -> &str {
         "watch_differences"

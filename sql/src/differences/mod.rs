@@ -18,7 +18,7 @@ mod suspects;
 mod values;
 
 pub(crate) use self::disguise::{disguise_watches, restore_watches};
-pub(crate) use self::expressions::{has_watch, is_watch, watching_rule};
+pub(crate) use self::expressions::{has_watch, is_watch, unwatched, watching_rule};
 pub(crate) use self::json::WatchedJson;
 pub(crate) use self::kinds::{Difference, forget_notes};
 pub(crate) use self::sorts::DescendingKeys;

@@ -1,6 +1,8 @@
 //! Keeps what readers tell their task past DataFusion, which passes on only batches and the text
 //! of errors.
 
+use std::collections::BTreeSet;
+
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::DataFusionError;
 use parking_lot::Mutex;
@@ -22,6 +24,9 @@ struct Known {
     /// The Parquet file that was read last. The decoder's errors do not name their file.
     decoded: String,
     observed: Observations,
+    /// The splits that the task's scans have got, by the file's number and the first byte. Tables
+    /// are not told apart, which only makes the search for a wrong value read more.
+    splits: BTreeSet<(usize, u64)>,
 }
 
 impl Notes {
@@ -40,6 +45,14 @@ impl Notes {
     /// Returns that of all readers.
     pub(crate) fn observations(&self) -> Observations {
         self.known.lock().observed.clone()
+    }
+
+    pub(super) fn add_split(&self, file: usize, start: u64) {
+        self.known.lock().splits.insert((file, start));
+    }
+
+    pub(super) fn has_split(&self, file: usize, start: u64) -> bool {
+        self.known.lock().splits.contains(&(file, start))
     }
 
     /// Notes that bytes of a Parquet file go to the decoder.

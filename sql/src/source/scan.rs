@@ -6,6 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig, FileScanConfigBuilder};
@@ -133,6 +134,41 @@ impl<'p> Scan<'p> {
         Some(&entry.extension::<Named>()?.table)
     }
 
+    /// Returns the columns that its expressions refer to.
+    pub(crate) fn table_schema(self) -> SchemaRef {
+        self.0.file_source.table_schema().table_schema().clone()
+    }
+
+    /// Returns the expression for one column of its output.
+    pub(crate) fn expression(self, index: usize) -> Option<Arc<dyn PhysicalExpr>> {
+        let column = self.0.file_source.projection()?.iter().nth(index)?;
+        Some(column.expr.clone())
+    }
+
+    /// Returns a new scan of each split that a task has already got, with the name of its file.
+    /// These scans leave nothing in the task's notes.
+    pub(crate) fn opened_splits(
+        self,
+        access: &Access,
+    ) -> impl Iterator<Item = (String, Arc<dyn ExecutionPlan>)> {
+        let entries = self.0.file_groups.iter().flat_map(FileGroup::iter);
+        entries.filter_map(move |entry| {
+            let named = entry.extension::<Named>()?;
+            if !access.notes.has_split(named.number, named.range.start) {
+                return None;
+            }
+            let alone = FileScanConfigBuilder::from(self.0.clone())
+                .with_file_groups(vec![FileGroup::new(vec![entry.clone()])])
+                .build();
+            let apart = Access {
+                opener: access.opener.clone(),
+                notes: Arc::default(),
+            };
+            let file = named.table.files[named.number].file.display.clone();
+            Some((file, Scan::new(&alone).for_task(0..1, &apart, false)))
+        })
+    }
+
     /// Returns the size of its splits.
     pub(crate) fn bytes(self) -> u64 {
         let entries = self.0.file_groups.iter().flat_map(FileGroup::iter);
@@ -238,6 +274,7 @@ impl<'p> Scan<'p> {
                 may_guess: named.table.may_guess,
             };
             access.notes.guesses.add(&split);
+            access.notes.add_split(named.number, named.range.start);
             let mut entry = entry.clone();
             let mut failure = None;
             let row_count = named.row_count().filter(|_| only_counts);

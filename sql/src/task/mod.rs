@@ -2,6 +2,7 @@
 
 mod batches;
 mod doubts;
+mod failed_casts;
 mod guessed_columns;
 mod load;
 pub(crate) mod local;
@@ -34,6 +35,7 @@ use vivat_shared::stage::ReplanReason;
 
 use self::monitor::{Activity, Consumer, Monitor};
 use self::rewrite::Rewriter;
+use crate::dialect::syntax::FailedCast;
 use crate::differences::watch_text_result;
 use crate::plan::question::take_remarks;
 use crate::plan::session;
@@ -122,7 +124,7 @@ impl Task<'_> {
         }
         let is_unwritable = Unwritable::behind(&error).is_some();
         let of_input = access.notes.behind(&error);
-        let error = of_input.unwrap_or_else(|| runtime.error(&error));
+        let error = of_input.unwrap_or_else(|| self.query_error(&error, &access, runtime));
         // With other types the query may have no mistake, such as a division by zero.
         let may_be_of_types = matches!(
             error,
@@ -136,6 +138,26 @@ impl Task<'_> {
             Ok(Ended::Outdated(wrong_types(&error)))
         } else {
             Err(error)
+        }
+    }
+
+    /// Converts an error that no reader has caused. A failed cast gets its column and its file.
+    fn query_error(
+        &self,
+        error: &DataFusionError,
+        access: &Access,
+        runtime: &TaskRuntime<'_>,
+    ) -> EngineError {
+        let Some(failed) = FailedCast::from_error(error) else {
+            return runtime.error(error);
+        };
+        // With types from samples, another plan follows, so no file is searched yet.
+        let context = self.context().ok().filter(|_| !self.stages.has_samples);
+        let subject = failed_casts::subject(&failed, self.stages.whole(), access, context);
+        match runtime.wait(subject) {
+            Ok(Some(subject)) => failed.error_about(&subject).into(),
+            Ok(None) => runtime.error(error),
+            Err(cancelled) => cancelled,
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod differences;
+mod failed_casts;
 mod flat_scans;
 mod growth;
 mod guesses;

@@ -3,8 +3,9 @@
 //! Most of them have only a text to tell them apart. No other module reads those texts, and each
 //! text that is matched here has a test.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::sql::sqlparser::tokenizer::Location;
 use regex::Regex;
@@ -12,6 +13,7 @@ use vivat_shared::shown::shown;
 
 use super::error::unknown;
 use super::{SqlError, divisions};
+use crate::types::sql_name;
 
 const CORRELATED: &str = "this subquery's use of the outer row is not supported: use that only in \
     its `where`, with `=`, and without `offset`, `union`, `rollup` or `distinct on`; only \
@@ -66,10 +68,89 @@ static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         .collect()
 });
 
+/// The context that DataFusion gives the error of a cast: the operand's name and the target type.
+static CAST_CONTEXT: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(?s)^Failed to cast (?:field|expression) '(.*)' from .*? to (.*)$")
+        .expect("the pattern is a constant")
+});
+
+/// Arrow's messages about a value that does not fit a type. They have the value, and some the type.
+static WRONG_VALUE: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r"(?x)^(?:Cast|Parser)\ error:\ (?:
+        Cannot\ cast\ (?:string|value)\ (?<text>'.*')\ to\ value\ of\ (?<of_text>.*?)\ type.*
+        | Can't\ cast\ value\ (?<number>.*)\ to\ type\ (?<of_number>.*)
+        | Error\ parsing\ timestamp\ from\ (?<time>'.*'):\ .*)$";
+    Regex::new(pattern).expect("the pattern is a constant")
+});
+
+/// A cast that has failed on a value.
+pub(crate) struct FailedCast<'e> {
+    /// DataFusion's name of the operand: a column, a function or a whole expression.
+    pub(crate) operand: &'e str,
+    /// The type, as Arrow prints it.
+    pub(crate) target: &'e str,
+    root: &'e DataFusionError,
+}
+
+impl<'e> FailedCast<'e> {
+    pub(crate) fn from_error(error: &'e DataFusionError) -> Option<Self> {
+        let outermost: &(dyn std::error::Error + 'static) = error;
+        std::iter::successors(Some(outermost), |&cause| cause.source()).find_map(|cause| {
+            // `source` returns the box or the `Arc` around some errors, and the error of others.
+            let cause = cause
+                .downcast_ref::<DataFusionError>()
+                .or_else(|| Some(&**cause.downcast_ref::<Arc<DataFusionError>>()?))
+                .or_else(|| Some(&**cause.downcast_ref::<Box<DataFusionError>>()?))?;
+            let DataFusionError::Context(context, _) = cause else {
+                return None;
+            };
+            let (_, [operand, target]) = CAST_CONTEXT.captures(context)?.extract();
+            Some(Self {
+                operand,
+                target,
+                root: error.find_root(),
+            })
+        })
+    }
+
+    /// Returns true for the name of a column that DataFusion or one of our passes has added.
+    pub(crate) fn is_internal(name: &str) -> bool {
+        let marks = ["(__", "vivat:", "formula_", "fence("];
+        name.starts_with("__") || marks.iter().any(|mark| name.contains(mark))
+    }
+
+    /// Returns true if another error is about the same value and the same type.
+    pub(crate) fn is_repeated_by(&self, other: &DataFusionError) -> bool {
+        other.find_root().message() == self.root.message()
+    }
+
+    /// `subject` says where the value comes from, like "column `price` in a.csv".
+    pub(crate) fn error_about(&self, subject: &str) -> SqlError {
+        SqlError::new(&format!("{subject}: {}", reworded(&self.root.message())))
+    }
+
+    /// Returns true if the operand is a column that the query's text names. The inputs of a formula
+    /// have numbers as names.
+    fn is_column_of(&self, text: &str) -> bool {
+        let name = self.operand.to_lowercase();
+        let text = text.to_lowercase();
+        let is_named = text.match_indices(&name).any(|(at, _)| {
+            let is_word = |sign: char| sign.is_alphanumeric() || sign == '_';
+            let after = &text[at + name.len()..];
+            !text[..at].ends_with(is_word)
+                && !after.starts_with(|sign| is_word(sign) || sign == '(')
+        });
+        is_named && name.starts_with(char::is_alphabetic) && name != "lit"
+    }
+}
+
 impl SqlError {
     /// `text` is the query that the error's place refers to.
     pub(crate) fn from_engine(error: &DataFusionError, text: &str) -> Self {
         let error = error.iter().next().unwrap_or(error);
+        if let Some(cast) = FailedCast::from_error(error).filter(|cast| cast.is_column_of(text)) {
+            return cast.error_about(&format!("column `{}`", shown(cast.operand)));
+        }
         let mut span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
         let problem = match error.find_root() {
             DataFusionError::SchemaError(problem, _) => match problem.as_ref() {
@@ -156,8 +237,26 @@ pub(crate) fn exceeds_spill_limit(error: &DataFusionError) -> bool {
 }
 
 fn reworded(message: &str) -> String {
-    PATTERNS.iter().zip(WORDINGS).fold(
+    let message = PATTERNS.iter().zip(WORDINGS).fold(
         message.replace('\n', " "),
         |message, (pattern, (_, wording))| pattern.replace(&message, *wording).into_owned(),
-    )
+    );
+    wrong_value(&message).unwrap_or(message)
+}
+
+/// Words Arrow's message about a value that does not fit a type, with the type's name in SQL.
+fn wrong_value(message: &str) -> Option<String> {
+    let found = WRONG_VALUE.captures(message)?;
+    let first_of = |names: &[&str]| names.iter().find_map(|name| found.name(name));
+    let value = first_of(&["text", "number", "time"])?.as_str();
+    let target = match first_of(&["of_text", "of_number"]) {
+        Some(name) => match name.as_str().parse().ok()? {
+            DataType::Time32(_) | DataType::Time64(_) => "time".to_owned(),
+            other => sql_name(&other),
+        },
+        None => "timestamp".to_owned(),
+    };
+    Some(format!(
+        "cannot cast {value} to {target}; try_cast gives null for such values"
+    ))
 }

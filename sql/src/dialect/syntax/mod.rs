@@ -20,7 +20,9 @@ mod upkeep;
 pub(crate) use by_key::shell_word;
 pub use catalog::{Action, Catalog, Query};
 pub use copy::CopyTarget;
-pub(crate) use engine_errors::{exceeds_spill_limit, is_unknown_function, with_empty_input};
+pub(crate) use engine_errors::{
+    FailedCast, exceeds_spill_limit, is_unknown_function, with_empty_input,
+};
 pub(super) use error::Refusal;
 pub use error::SqlError;
 pub(crate) use parse::{Parsed, check, check_condition, condition, deep_thread, script};
