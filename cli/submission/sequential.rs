@@ -112,7 +112,7 @@ fn write_part(
 fn ended(error: &io::Error) -> Failure {
     match error.kind() {
         io::ErrorKind::BrokenPipe => Failure::output(error),
-        _ => Failure::failed(format!("the job failed: {error}")),
+        _ => Failure::failed(error.to_string()),
     }
 }
 

@@ -177,7 +177,7 @@ def test_bar_follows_the_tasks() -> None:
     assert line.count("=") == 25 and line.endswith("] map 4/4, reduce 2/4")
     assert line_of({**job, "step": 1}).endswith("] step 2, map 4/4, reduce 2/4")
     assert line_of({**job, "reason": "WAITING"}).endswith("2/4, WAITING")
-    assert line_of({**job, "reason": "job-1 failed: ...", "state": "failed"}) == line
+    assert line_of({**job, "reason": "no luck (job-1)", "state": "failed"}) == line
 
 
 def test_progress_stays_on_one_line_of_a_terminal(

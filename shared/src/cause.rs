@@ -374,17 +374,19 @@ impl FailureCause {
         }
     }
 
-    /// Returns what the user can do about it.
+    /// Returns what the user can do about it, or an empty text if the message says all.
     #[must_use]
     pub fn hint(&self) -> &'static str {
         match self {
-            Self::InputNotFound { .. } => {
-                "check the path; quote globs, so that workers expand them and not the shell"
+            Self::InputNotFound { path } if path.starts_with("vivat://") => {
+                "check the path; `vivat data ls` shows all datasets"
             }
+            Self::InputNotFound { .. } => "check the path",
             Self::InputIsDirectory { .. } => "name the files in it, for example with a glob: DIR/*",
             Self::InputUnreadable { .. } => "give the workers' user permission to read the file",
             Self::InputChanged { .. } => "submit again once nothing writes to the input",
-            Self::InvalidInput { .. } => "fix the input, or choose the --format that it has",
+            // Inputs are invalid in too many ways for one advice. The detail has its own.
+            Self::InvalidInput { .. } => "",
             Self::PlanTooLarge { .. } => "use larger splits (--split-size) or fewer files",
             Self::ProgramNotFound { .. } => "`vivat program list` shows all programs",
             Self::InvalidParameter { .. } => "`vivat program show NAME` lists the parameters",
@@ -470,47 +472,45 @@ impl JobFailure {
             let has_stages = program.is_some_and(|name| crate::stage::PROGRAMS.contains(&name));
             return self.describe_attempt(job, has_stages);
         }
-        let place = self
-            .worker
-            .map(|worker| format!(" on {worker}"))
-            .unwrap_or_default();
-        let what = if let FailureCause::InvalidInput { path, detail } = &self.cause {
+        let cause = if let FailureCause::InvalidInput { path, detail } = &self.cause {
             format!("{}: {detail}", shown(path))
         } else {
             self.cause.to_string()
         };
-        format!("{job} failed{place}: {what}{}", self.attempts())
+        self.with_ids(&cause, None, &job.to_string())
     }
 
-    fn attempts(&self) -> String {
-        match self.failures {
-            0 | 1 => String::new(),
-            failures => format!(" (after {failures} attempts)"),
-        }
-    }
-
-    /// Returns one line that says what failed, on which attempt, worker and input range.
+    /// Returns the cause, and then in parentheses the input range, the job, the attempt and the
+    /// worker.
     #[must_use]
     pub fn describe(&self, job: JobId) -> String {
         self.describe_attempt(job, false)
     }
 
     fn describe_attempt(&self, job: JobId, has_stages: bool) -> String {
-        let mut text = format!("{job} failed");
-        if let Some(attempt) = &self.attempt {
-            let kind = attempt.task.kind;
-            if has_stages && kind == TaskKind::Reduce {
-                text.push_str(&format!(": task {attempt}"));
-            } else {
-                text.push_str(&format!(": {kind} {attempt}"));
+        let ids = match &self.attempt {
+            Some(attempt) if has_stages && attempt.task.kind == TaskKind::Reduce => {
+                format!("{job}, task {attempt}")
             }
+            Some(attempt) => format!("{job}, {} {attempt}", attempt.task.kind),
+            None => job.to_string(),
+        };
+        self.with_ids(&self.cause.to_string(), self.input.as_ref(), &ids)
+    }
+
+    /// The worker comes last, where the command line looks for it to add its name.
+    fn with_ids(&self, cause: &str, input: Option<&InputRange>, ids: &str) -> String {
+        let mut parts = Vec::from_iter(input.map(InputRange::to_string));
+        if self.failures > 1 {
+            parts.push(format!("after {} attempts", self.failures));
         }
-        if let Some(worker) = &self.worker {
-            text.push_str(&format!(" on {worker}"));
-        }
-        if let Some(input) = &self.input {
-            text.push_str(&format!(" ({input})"));
-        }
-        format!("{text}: {}{}", self.cause, self.attempts())
+        parts.push(match self.worker {
+            Some(worker) => format!("{ids} on {worker}"),
+            None => ids.to_owned(),
+        });
+
+        // The last of several lines may be a mark below a place in a query.
+        let separator = if cause.contains('\n') { '\n' } else { ' ' };
+        format!("{cause}{separator}({})", parts.join(", "))
     }
 }

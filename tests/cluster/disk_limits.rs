@@ -63,7 +63,7 @@ fn owner_at_the_disk_limit_stores_nothing_more_but_still_gets_small_results() {
     let job = as_alice("submit word-count vivat://words --output vivat://counts --wait");
     assert_refused(&cluster.vivat(&job), "16B of 17B");
     cluster.run(&["cluster", "limit", "alice", "--disk", "20"]);
-    assert_refused(&cluster.vivat(&job), "job-1 failed");
+    assert_refused(&cluster.vivat(&job), "(job-1)");
 
     cluster.run(&["cluster", "limit", "alice", "--disk", "0"]);
     assert!(

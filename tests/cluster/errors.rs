@@ -46,6 +46,22 @@ fn a_missing_input_is_not_found() {
 }
 
 #[test]
+fn error_of_a_cut_off_file_begins_with_its_cause_and_has_a_hint_that_fits() {
+    let dir = workspace();
+    let gzip_header = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 3, 0x4b];
+    fs::write(dir.path().join("cut.gz"), gzip_header).expect("the test owns it");
+    for args in [
+        &["run", "-q", "word-count", "cut.gz"][..],
+        &["sql", "-q", "from 'cut.gz'"],
+    ] {
+        let output = vivat(dir.path(), None, args);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(said.starts_with("error: invalid input in cut.gz"), "{said}");
+        assert!(said.contains(")\n  hint: the file is cut off"), "{said}");
+    }
+}
+
+#[test]
 fn a_directory_without_files_is_not_found() {
     let dir = workspace();
     fs::create_dir_all(dir.path().join("folder/below")).expect("the test owns it");

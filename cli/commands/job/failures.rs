@@ -36,7 +36,8 @@ pub async fn failures(app: &App, client: &LeaderClient, job: JobId) -> Result<()
         let cause = view
             .failure
             .as_ref()
-            .map(|failure| format!("; {}", vivat_view::failure::describe(&view, failure)));
+            .map(|failure| vivat_view::failure::describe(&view, failure))
+            .map(|text| format!("; it has failed: {text}"));
         app.note(&format!(
             "{job} has left out no input{}",
             cause.unwrap_or_default()

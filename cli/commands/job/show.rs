@@ -125,7 +125,9 @@ pub async fn show(app: &App, client: &LeaderClient, id: JobId) -> Result<(), Fai
         if !tail.is_empty() {
             text += &format!("\nthe end of the attempt's output:\n{tail}");
         }
-        text += &format!("\nhint: {}", failure.hint);
+        if !failure.hint.is_empty() {
+            text += &format!("\nhint: {}", failure.hint);
+        }
     }
     app.show(&job, id, &shown_lines(&text))
 }

@@ -8,7 +8,9 @@ use std::io;
 use serde::Serialize;
 use serde_json::json;
 use tokio::task::JoinError;
+use vivat_exec::COMMAND;
 use vivat_shared::cause::{FailureCause, JobFailure};
+use vivat_shared::commands::EACH_PROGRAM;
 use vivat_shared::compat::is_disk_limit;
 use vivat_shared::details::{Details, StoreGivenUp, StoreOutage, WrongSetup};
 use vivat_shared::features::LACKS_TABLES;
@@ -17,11 +19,15 @@ use vivat_shared::health::describe_ms;
 use vivat_shared::ids::{JobId, WorkerId};
 use vivat_shared::job::{SpecError, is_url};
 use vivat_shared::masking::masked;
+use vivat_shared::query;
 use vivat_shared::shown::{shown, shown_lines};
 use vivat_shared::view::JobView;
 
 use crate::suggest;
 use crate::worker_names::NamedWorker;
+
+/// Ends the message about a compressed file that lacks its end.
+const CUT_OFF: &str = "data end too early";
 
 /// Exit codes. Their comments are the table in docs/jobs.md.
 pub mod exit {
@@ -148,7 +154,7 @@ impl Failure {
             return Self::new(
                 "job-failed",
                 exit::FAILED,
-                format!("{} failed: {}", job.job_id, job.reason),
+                format!("{} ({})", job.reason, job.job_id),
             );
         };
         // Task and worker say nothing about a mistake in a query.
@@ -260,22 +266,23 @@ pub fn cause_code(cause: &FailureCause) -> (&'static str, u8) {
     }
 }
 
-/// Returns one line that says how a job has failed.
+/// Says why a job has failed, and then where.
 pub fn describe(job: &JobView, failure: &JobFailure) -> String {
     if let Some(error) = crate::installation::error(&failure.cause) {
         let place = failure.worker.map(|worker| format!(" on {worker}"));
         return format!(
-            "{} failed{}: {}",
+            "{} ({}{})",
+            shown(error),
             job.job_id,
-            place.unwrap_or_default(),
-            shown(error)
+            place.unwrap_or_default()
         );
     }
     let program = job.programs.get(usize::from(job.step));
     failure.describe_for(job.job_id, program.map(String::as_str))
 }
 
-/// Returns what to do about a cause. If a file does not exist, suggests one with a similar name.
+/// Returns what to do about a cause, or an empty text if its message says all. If a file does not
+/// exist, suggests one with a similar name.
 pub fn hint_of(cause: &FailureCause) -> String {
     if crate::installation::error(cause).is_some() {
         return crate::installation::HINT.to_owned();
@@ -284,6 +291,24 @@ pub fn hint_of(cause: &FailureCause) -> String {
         && let Some(close) = suggest::closest_file(path)
     {
         return format!("did you mean `{}`?", shown(&close));
+    }
+    if let FailureCause::InvalidInput { detail, .. } = cause
+        && detail.ends_with(CUT_OFF)
+    {
+        return "the file is cut off: wait until it is written, or copy it again".to_owned();
+    }
+    if let FailureCause::InvalidParameter {
+        program, parameter, ..
+    } = cause
+    {
+        // Users do not type these as parameters, so the list would not help.
+        if program == query::PROGRAM || program == EACH_PROGRAM && parameter == COMMAND {
+            return String::new();
+        }
+        return format!(
+            "`vivat program show {}` lists the parameters",
+            shown(program)
+        );
     }
     if matches!(cause, FailureCause::Refused { detail } if detail == LACKS_TABLES) {
         return "start a worker of the whole `vivat`, and retry the job".to_owned();

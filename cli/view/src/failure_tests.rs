@@ -102,3 +102,55 @@ fn hint_after_an_outage_names_the_store_and_the_wait_and_no_credentials() {
     assert!(hint.starts_with("s3://lake was away, and the job waited 15 min"));
     assert!(hint.contains("--outage-wait") && !hint.contains("credentials"));
 }
+
+#[test]
+fn failure_begins_with_its_cause_and_ends_with_its_ids() {
+    let mut failure = JobFailure {
+        cause: FailureCause::InvalidInput {
+            path: "a.csv".to_owned(),
+            detail: "line 3 is wrong".to_owned(),
+        },
+        attempt: Some("job-1.0.0.plan-0.2".parse().unwrap()),
+        worker: Some(WorkerId(1)),
+        input: None,
+        failures: 2,
+        output_tail: String::new(),
+    };
+    assert_eq!(
+        failure.describe(JobId(1)),
+        "invalid input in a.csv: line 3 is wrong (after 2 attempts, job-1, \
+         plan job-1.0.0.plan-0.2 on worker-1)"
+    );
+    assert_eq!(
+        failure.describe_for(JobId(1), Some(EACH_PROGRAM)),
+        "a.csv: line 3 is wrong (after 2 attempts, job-1 on worker-1)"
+    );
+
+    failure.cause = FailureCause::Program {
+        detail: "at\n^".to_owned(),
+    };
+    assert!(failure.describe(JobId(1)).contains("\n^\n(after"));
+}
+
+#[test]
+fn invalid_input_has_a_hint_only_if_its_message_lacks_the_advice() {
+    let hint = |detail: &str| {
+        hint_of(&FailureCause::InvalidInput {
+            path: "a.csv.gz".to_owned(),
+            detail: detail.to_owned(),
+        })
+    };
+    assert!(hint("its gzip data end too early").contains("copy it again"));
+    assert_eq!(hint("it has changed since it was loaded: move it away"), "");
+}
+
+#[test]
+fn hint_for_a_wrong_parameter_names_its_program() {
+    let cause = FailureCause::InvalidParameter {
+        program: "grep".to_owned(),
+        parameter: "pattern".to_owned(),
+        detail: "it is missing".to_owned(),
+    };
+    assert!(hint_of(&cause).starts_with("`vivat program show grep`"));
+    assert_eq!(hint_of(&FailureCause::no_result(None)), "");
+}

@@ -47,6 +47,7 @@ const HIDDEN: &str = "the sandbox gives commands a /tmp of their own: --side-fil
 
 /// Returns a hint for a failed job, usually based on the cause. If the program recognised nothing
 /// in its input and the file is on this machine, the hint is based on the file's content.
+/// It is empty if the message already says all that can help.
 pub fn hint(job: &JobView, failure: &JobFailure) -> String {
     if job.reason.contains(MAY_BE_VISIBLE) {
         return format!(
@@ -79,11 +80,9 @@ pub fn hint(job: &JobView, failure: &JobFailure) -> String {
         (FailureCause::InputNotFound { path }, _) if may_be_vacuumed(job, path) => {
             return VACUUMED.to_owned();
         }
-        (FailureCause::InvalidInput { .. }, _) if is_query => {
-            return "`vivat describe FILE` shows how a file is read, and --format changes that"
-                .to_owned();
-        }
-        (FailureCause::InvalidInput { path, .. }, None) => path,
+        // A query has no program to run alone.
+        (FailureCause::Program { .. }, _) if is_query => return String::new(),
+        (FailureCause::InvalidInput { path, .. }, None) if !is_query => path,
         (_, _) => return hint_of(&job.cause_of(failure)),
     };
     if let Some(seems) = front(path).as_deref().and_then(seems) {

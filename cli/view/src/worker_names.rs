@@ -90,14 +90,21 @@ pub fn list(workers: &BTreeSet<WorkerId>, names: &WorkerNames) -> Vec<NamedWorke
     workers.iter().map(named).collect()
 }
 
-/// Adds the worker's name to the description of a failed job. Only the first mention is changed,
-/// because any later one is part of the user's own text.
+/// Adds the worker's name to the description of a failed job. Only the mention among the ids is
+/// changed, which ends a line. The cause before it and the output after it are the user's own text.
 pub fn in_failure(text: &str, worker: Option<WorkerId>, names: &WorkerNames) -> String {
     let Some(worker) = worker else {
         return text.to_owned();
     };
-    let named = format!(" on {}", label(worker, names));
-    text.replacen(&format!(" on {worker}"), &named, 1)
+    let mention = format!(" on {worker})");
+    let Some((before, after)) = text
+        .split_once(&format!("{mention}\n"))
+        .map(|(before, _)| (before, &text[before.len() + mention.len()..]))
+        .or_else(|| text.rsplit_once(&mention))
+    else {
+        return text.to_owned();
+    };
+    format!("{before} on {}){after}", label(worker, names))
 }
 
 /// Finds a worker by its id, the id's number or its name. Input that looks like an id is never
@@ -190,9 +197,11 @@ mod tests {
 
     #[test]
     fn failure_names_its_worker_and_keeps_what_the_program_said() {
-        let text = "job-1 failed: map x on worker-1: no answer on worker-1";
-        let expected = "job-1 failed: map x on worker-2 (worker-1): no answer on worker-1";
-        assert_eq!(in_failure(text, Some(WorkerId(1)), &names()), expected);
-        assert_eq!(in_failure(text, None, &names()), text);
+        for output in ["", "\nit ran (on and on worker-1)"] {
+            let text = format!("no answer on worker-1 (job-1 on worker-1){output}");
+            let expected = format!("no answer on worker-1 (job-1 on worker-2 (worker-1)){output}");
+            assert_eq!(in_failure(&text, Some(WorkerId(1)), &names()), expected);
+            assert_eq!(in_failure(&text, None, &names()), text);
+        }
     }
 }

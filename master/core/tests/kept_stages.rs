@@ -298,7 +298,7 @@ fn failed_task_of_a_survey_is_not_called_a_reduce() {
         query.run(&format!("failed worker-1 {attempt} not-found"));
     }
     let reason = query.view().reason;
-    assert!(reason.starts_with("job-1 failed: task "), "{reason}");
+    assert!(reason.contains("job-1, task job-1."), "{reason}");
 }
 
 #[test]

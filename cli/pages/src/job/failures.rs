@@ -23,7 +23,7 @@ pub fn failure(error: &JobError<'_>) -> Html {
             @if !error.output_tail.trim_end().is_empty() {
                 (lines("End of the attempt's output", &shown_lines(error.output_tail)))
             }
-            p { (text(&error.hint)) }
+            @if !error.hint.is_empty() { p { (text(&error.hint)) } }
         }
     }
 }
