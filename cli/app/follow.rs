@@ -14,7 +14,7 @@ use vivat_view::progress::Change;
 use vivat_view::quantity::TimeSpan;
 use vivat_view::worker_names;
 
-use super::progress::Progress;
+use super::progress::{LINE_INTERVAL, Progress};
 use crate::app::App;
 use crate::args::Print;
 use crate::process::signals::Interrupt;
@@ -25,7 +25,7 @@ const CHANGES_QUEUED_MAX: usize = 64;
 const TICK: Duration = Duration::from_millis(100);
 /// The first pause between two questions about what holds a job up. Each further one is twice as
 /// long, so that a long outage prints few lines.
-const DELAY_PAUSE_MIN: Duration = Duration::from_secs(5);
+const DELAY_PAUSE_MIN: Duration = LINE_INTERVAL;
 const DELAY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of lines that are printed of one answer. `vivat job why` has all.
 const DELAY_LINES_MAX: usize = 3;

@@ -1,5 +1,5 @@
-//! Shows the progress of a job: a bar on a terminal, elsewhere a line for each change. Shows
-//! nothing with `--quiet` or for JSON output, unless progress is wanted as JSON.
+//! Shows the progress of a job: a bar on a terminal, elsewhere a line at most every ten seconds.
+//! Shows nothing with `--quiet` or for JSON output, unless progress is wanted as JSON.
 
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -27,7 +27,7 @@ use crate::args::ProgressChoice;
 use crate::process::terminal::note;
 
 /// Minimum time between two lines of progress.
-pub(super) const LINE_INTERVAL: Duration = Duration::from_secs(1);
+pub const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// Rates are averages over about this time.
 const RATE_WINDOW: Duration = Duration::from_secs(3);
 /// A leader is reported as missing after this time.

@@ -1,5 +1,5 @@
 //! Shows the progress of a transfer to or from the cluster: a bar on a terminal, elsewhere a line
-//! for each change. Shows nothing with `--quiet` or for JSON output.
+//! at most every ten seconds. Shows nothing with `--quiet` or for JSON output.
 
 use std::time::{Duration, Instant};
 

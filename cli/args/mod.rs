@@ -179,7 +179,7 @@ impl Print {
 /// How the progress of a job is printed on standard error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ProgressChoice {
-    /// As a bar on a terminal, else as lines; not with --quiet or for JSON output
+    /// As a bar on a terminal, else a line at most every 10 s; not with --quiet or for JSON output
     Auto,
     /// One JSON object per change, as `job watch -o ndjson` prints them
     Json,

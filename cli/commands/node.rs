@@ -1,6 +1,7 @@
 //! `vivat node list|show|drain|resume|remove`
 
-use std::time::Duration;
+use std::io::{self, IsTerminal};
+use std::time::{Duration, Instant};
 
 use comfy_table::{Cell, Color};
 use serde_json::json;
@@ -18,6 +19,7 @@ use vivat_view::worker_names::{IDENTITY_PREFIX, find, label_of, namesake};
 use vivat_view::{disks, format, health};
 
 use crate::app::App;
+use crate::app::progress::LINE_INTERVAL;
 use crate::app::table::{Column, facts, number, or_dash, state, text};
 use crate::args::cluster::NodeCommand;
 use crate::process::signals::wait_within;
@@ -266,7 +268,8 @@ async fn await_empty(
         "it keeps draining: `vivat node drain {worker} --wait` waits again, `vivat node \
          resume {worker}` takes it back into service"
     );
-    let mut noted = String::new();
+    let (mut holds, mut noted) = (String::new(), String::new());
+    let mut noted_at: Option<Instant> = None;
     let emptied = async {
         loop {
             let node = fetch(client, worker).await?;
@@ -286,10 +289,12 @@ async fn await_empty(
                     return Err(Failure::failed(message).hint(hint));
                 }
             }
-            let holds = format!("holds {}", held(&node));
-            if holds != noted {
+            holds = format!("holds {}", held(&node));
+            let is_due = noted_at.is_none_or(|at| at.elapsed() >= LINE_INTERVAL);
+            if holds != noted && (is_due || io::stderr().is_terminal()) {
                 app.note(&format!("{called}: {holds}"));
-                noted = holds;
+                noted.clone_from(&holds);
+                noted_at = Some(Instant::now());
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
@@ -297,7 +302,7 @@ async fn await_empty(
     wait_within(limit, &called, &goes_on, emptied)
         .await?
         .unwrap_or_else(|limit| {
-            let message = format!("{called} is still needed after {limit}: {noted}");
+            let message = format!("{called} is still needed after {limit}: {holds}");
             Err(Failure::timeout(message).hint(goes_on))
         })
 }

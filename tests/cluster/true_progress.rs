@@ -1,6 +1,7 @@
 //! Queries and `each` are shown in their own units, and the counts are those of what really ran.
 
 use std::fmt::Write;
+use std::time::Instant;
 
 use serde_json::{Value, json};
 
@@ -129,6 +130,20 @@ fn bar_counts_the_files_of_a_task_that_still_runs() {
         "{text}"
     );
     cluster.run(&["job", "cancel", &job]);
+}
+
+#[test]
+fn progress_in_a_file_has_at_most_a_line_in_ten_seconds() {
+    let cluster = Cluster::start(ONE_SLOT);
+    let job = submit_scripts(&cluster, 12, |_| "sleep 0.3");
+    let began = Instant::now();
+    let waited = cluster.vivat(&["job", "wait", &job]);
+    let lines_max = 1 + began.elapsed().as_secs() / 10;
+
+    let said = String::from_utf8_lossy(&waited.stderr);
+    assert!(waited.status.success(), "{said}");
+    let lines = said.lines().filter(|line| line.ends_with(" leads"));
+    assert!(lines.count() as u64 <= lines_max, "{said}");
 }
 
 #[test]
