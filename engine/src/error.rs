@@ -24,6 +24,9 @@ pub enum EngineError {
     /// The cause is known already, as when a child process has reported it.
     #[error(transparent)]
     Reported(FailureCause),
+    /// A task needs more memory than its slot has, whatever its plan. A larger worker may run it.
+    #[error(transparent)]
+    OutOfMemory(FailureCause),
     /// The input file could not be opened or read.
     #[error("cannot read input {display}")]
     Input {
@@ -370,7 +373,7 @@ impl EngineError {
             Self::WrongGuess { .. } => FailureCause::Internal {
                 detail: self.to_string(),
             },
-            Self::Reported(cause) => cause.clone(),
+            Self::Reported(cause) | Self::OutOfMemory(cause) => cause.clone(),
             Self::Input { display, source } => input_cause(display, source),
             Self::BadInput { display, problem } => problem_cause(display, problem),
             Self::InputUnreachable { display, detail } => FailureCause::InputUnreachable {

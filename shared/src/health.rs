@@ -76,7 +76,7 @@ pub enum HealthCause {
     Disk,
     /// An attempt has stalled there, and its task has succeeded elsewhere.
     Stalled,
-    /// The worker and others cannot reach each other.
+    /// The worker and others cannot reach each other, or only small messages pass.
     Unreachable,
     /// The worker could not find, read or write what another one could.
     Overruled,
@@ -123,7 +123,9 @@ impl HealthCause {
             Self::Unknown => "look at the worker's log",
             Self::Disk => "check the disk of the worker's --dir",
             Self::Stalled => "check the worker's mounts and processes",
-            Self::Unreachable => "check the firewall between the workers, and their addresses",
+            Self::Unreachable => {
+                "check the worker's address and firewall, and the MTU of its links"
+            }
             Self::Overruled => "check the worker's mounts, keys and installed commands",
             Self::StuckThreads => "check the worker's mounts; only a restart ends such threads",
         }
@@ -142,7 +144,7 @@ pub struct Stillness {
     pub is_past_recall: bool,
 }
 
-/// What an attempt waits for. Its worker is not to blame for such a wait.
+/// What an attempt waits for. Its worker is to blame only for its link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Wait {
     /// The user's command, which may be silent for as long as it likes.
@@ -153,11 +155,20 @@ pub enum Wait {
     Worker,
     /// The leader.
     Leader,
+    /// The link between the worker and the leader, which passes heartbeats but not this attempt's
+    /// grant or calls. Only the leader can tell that.
+    Link,
 }
 
 impl Wait {
     /// All waits.
-    pub const ALL: [Self; 4] = [Self::Command, Self::Store, Self::Worker, Self::Leader];
+    pub const ALL: [Self; 5] = [
+        Self::Command,
+        Self::Store,
+        Self::Worker,
+        Self::Leader,
+        Self::Link,
+    ];
 
     /// Returns the word on the wire.
     #[must_use]
@@ -167,6 +178,7 @@ impl Wait {
             Self::Store => "store",
             Self::Worker => "worker",
             Self::Leader => "leader",
+            Self::Link => "link",
         }
     }
 
@@ -178,6 +190,12 @@ impl Wait {
 }
 
 impl Stillness {
+    /// Returns true if another worker would do better, as far as anybody knows.
+    #[must_use]
+    pub fn blames_worker(self) -> bool {
+        matches!(self.waits_for, None | Some(Wait::Link))
+    }
+
     /// Says for how long the attempt has been still, and why: "has made no progress for 45 s".
     #[must_use]
     pub fn describe(self) -> String {
@@ -188,6 +206,9 @@ impl Stillness {
             Some(Wait::Store) => format!("has waited {time} for a store"),
             Some(Wait::Worker) => format!("has waited {time} for another worker"),
             Some(Wait::Leader) => format!("has waited {time} for the leader"),
+            Some(Wait::Link) => {
+                format!("has waited {time} for a message between that worker and the leader")
+            }
         }
     }
 }

@@ -35,6 +35,8 @@ pub const DETAIL_BYTES_MAX: usize = 4 * 1024;
 pub const DETAIL_KIND_BYTES_MAX: usize = 8 * 1024;
 /// Times that a task may be lost with its worker before its job fails.
 pub const LOSSES_MAX: u8 = 20;
+/// A worker ignores the answer to a pull after this many milliseconds.
+pub const PULL_TIMEOUT_MS: u64 = 15_000;
 /// Workers that may die while running one task before the task is blamed.
 pub const CRASHES_MAX: u8 = 3;
 /// A gRPC message, in both directions.

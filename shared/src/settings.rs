@@ -11,6 +11,8 @@ pub const HOURS_LABEL: &str = "setting.hours";
 pub const LEAVES_LABEL: &str = "setting.leaves";
 /// Bytes of memory for records and fetched segments, over all slots.
 pub const MEMORY_LABEL: &str = "setting.memory";
+/// The worker's room for blocks, in bytes.
+pub const DISK_LABEL: &str = "setting.disk";
 /// Maximum bytes per second to and from other workers and clients. Missing if there is no limit.
 pub const BANDWIDTH_LABEL: &str = "setting.bandwidth";
 /// Whether commands that ask for a network get one: [`ON`] or [`OFF`].

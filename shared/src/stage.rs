@@ -46,6 +46,8 @@ pub enum ReplanReason {
     DiskFull,
     /// The query has read the table to which it appends, and its commit has found other rows.
     TableChanged,
+    /// A disk was full while stages ran before their turn. The next plan's stages run in order.
+    EarlyStages,
     /// Only a later release knows the reason. This is its text.
     Unknown(String),
 }
@@ -62,6 +64,7 @@ impl ReplanReason {
             Self::WrongGuess => KillReason::WrongGuess,
             Self::DiskFull => KillReason::DiskFull,
             Self::TableChanged => KillReason::TableChanged,
+            Self::EarlyStages => KillReason::EarlyStages,
             Self::Unknown(_) => KillReason::Unknown,
         }
     }
@@ -82,6 +85,7 @@ impl ReplanReason {
             | Self::LostStage
             | Self::WrongGuess
             | Self::DiskFull
+            | Self::EarlyStages
             | Self::TableChanged => "",
         }
     }

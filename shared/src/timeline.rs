@@ -58,6 +58,8 @@ pub enum KillReason {
     DiskFull = 17,
     TableChanged = 18,
     Stalled = 19,
+    /// A disk was full while stages of the query ran side by side.
+    EarlyStages = 20,
 }
 
 impl KillReason {
@@ -101,6 +103,10 @@ impl KillReason {
             Self::WorkerStopped => ("worker-stopped", "the worker stopped it"),
             Self::OutOfMemory => ("memory", "a task needed more memory than a slot has"),
             Self::DiskFull => ("disk", "a task spilled more than its worker's disk holds"),
+            Self::EarlyStages => (
+                "early-stages",
+                "a disk was full while stages ran side by side",
+            ),
             Self::WrongTypes => (
                 "types",
                 "a task failed with the types that were guessed from a sample",

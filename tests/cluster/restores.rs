@@ -97,7 +97,7 @@ fn backup_replaces_only_one_that_it_includes() {
 }
 
 #[test]
-fn jobs_of_a_backup_commit_once_and_new_ones_are_not_taken_for_their_namesakes() {
+fn jobs_of_a_backup_commit_once_and_new_ones_get_new_numbers() {
     let mut cluster = Cluster::start(Shape {
         workers: 0,
         ..Shape::ONE_MASTER
@@ -121,35 +121,47 @@ fn jobs_of_a_backup_commit_once_and_new_ones_are_not_taken_for_their_namesakes()
     }
 
     restore(&mut cluster);
-    assert_eq!([append(&cluster, 4), overwrite(&cluster, 4)], new);
-    cluster.await_success(&queued[0]);
-    cluster.await_success(&new[0]);
-    assert_fails(&cluster, &new[1], "an earlier job with the same number");
-    cluster.run(&["job", "retry", &new[1]]);
-    assert_fails(&cluster, &new[1], "an earlier job with the same number");
+    let newer = [append(&cluster, 4), overwrite(&cluster, 4)];
+    assert!(newer.iter().all(|id| !new.contains(id)), "{newer:?}");
+    for id in newer.iter().chain([&queued[0]]) {
+        cluster.await_success(id);
+    }
     assert_eq!(values(&cluster, "table"), "n 1 3 4 ");
+    assert_eq!(values(&cluster, "folder"), "n 4 ");
 }
 
 #[test]
-fn retry_of_a_job_that_was_never_planned_does_not_take_its_namesakes_result() {
-    let mut cluster = Cluster::start(Shape {
-        workers: 0,
-        ..Shape::ONE_MASTER
+fn restored_task_that_writes_other_bytes_meets_no_block_of_a_forgotten_attempt() {
+    let mut cluster = Cluster::start(Shape::ONE_MASTER);
+    let limit = |cluster: &Cluster, slots: &str| {
+        cluster.run(&["cluster", "limit", "--default", "--slots", slots]);
+    };
+    limit(&cluster, "0");
+    let query = "select n, uuid() as u from range(300) t(n)";
+    let line = [
+        "sql",
+        query,
+        "--output",
+        "vivat://ids",
+        "--max-attempts",
+        "1",
+        "--detach",
+    ];
+    let id = cluster.submit_line(&line);
+    await_true("the job is planned", || {
+        describe(&cluster.vivat(&["job", "why", &id])).contains("OWNER_LIMIT")
     });
-    fs::write(cluster.path("keeps-the-folder-from-looking-unmounted"), "").expect("it is ours");
     cluster.run(&["cluster", "snapshot", "save", BACKUP]);
-    restore(&mut cluster);
-    let id = overwrite(&cluster, 1);
-    cluster.add_worker();
-    cluster.await_success(&id);
-    cluster.kill_worker(0);
 
-    restore(&mut cluster);
-    assert_eq!(overwrite(&cluster, 2), id);
-    cluster.run(&["job", "cancel", &id]);
-    cluster.run(&["job", "retry", &id]);
-    cluster.add_worker();
-    assert_fails(&cluster, &id, "an earlier job with the same number");
+    for _ in 0..2 {
+        limit(&cluster, "none");
+        cluster.await_success(&id);
+        restore(&mut cluster);
+    }
+    limit(&cluster, "none");
+    cluster.await_success(&id);
+    let rows = cluster.run(&["sql", "select count(*) as n from 'vivat://ids'"]);
+    assert_eq!(rows, b"n\n300\n");
 }
 
 #[test]

@@ -20,7 +20,7 @@ use crate::blocks::Blocks;
 use crate::dir::WorkerDir;
 use crate::held::Held;
 use crate::leader::{is_stale, is_unknown_call};
-use crate::session::{ask_to_drain, newest_datasets};
+use crate::session::ask_to_drain;
 use crate::shared_attempts::SharedAttempts;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -295,7 +295,6 @@ impl Departure {
             mode: mode.into(),
             deadline_ms: deadline.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
             may_drop,
-            datasets: newest_datasets(&self.blocks),
         };
         let mut answer = self
             .leader
@@ -337,7 +336,7 @@ impl Departure {
             });
         }
         let deadline = deadline.unwrap_or(DISTANT_DEADLINE);
-        let left = ask_to_drain(&self.leader, worker, &self.blocks, deadline).await?;
+        let left = ask_to_drain(&self.leader, worker, deadline).await?;
         Ok(v1::LeaveClusterResponse {
             has_left: left == v1::LeaveResponse::default(),
             is_draining: true,

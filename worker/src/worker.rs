@@ -13,7 +13,7 @@ use vivat_shared::threads::Thread;
 use vivat_shared::ids::{AttemptId, WorkerEpoch};
 use vivat_shared::limits::SLOTS_MAX;
 use vivat_shared::resources::RESOURCES_LABEL;
-use vivat_shared::{features, view::HOST_NAME_LABEL};
+use vivat_shared::{features, settings::DISK_LABEL, view::HOST_NAME_LABEL};
 use vivat_store::{ScrubDriver, Store};
 
 use crate::attempt::programs::Programs;
@@ -167,6 +167,9 @@ impl Worker {
             shut_out.clone(),
             stop.clone(),
         ));
+        let disk_bytes = services.blocks.store().usage().budget;
+        let disk_label = (DISK_LABEL.to_owned(), disk_bytes.to_string());
+        config.labels.extend([disk_label]);
         let session = Session {
             introduction: introduction(
                 &dir,
@@ -186,6 +189,7 @@ impl Worker {
             limits,
             health: health.clone(),
             peers: PeerChecks::new(transport),
+            has_report_failed: false.into(),
             block_report_interval: config.block_report_interval,
             registered,
             leaving: watched_leaving,
@@ -273,8 +277,7 @@ impl WorkerHandle {
     /// latest, whatever is left.
     pub async fn leave(self, within: Duration) {
         let (leader, registered) = (self.leader.clone(), self.registered.clone());
-        let blocks = self.blocks.clone();
-        let handover = leave(&leader, &registered, &blocks, handover_time(within));
+        let handover = leave(&leader, &registered, handover_time(within));
         self.end_after(handover, within).await;
     }
 

@@ -12,7 +12,7 @@ use vivat_exec::COMMAND;
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::commands::EACH_PROGRAM;
 use vivat_shared::compat::is_disk_limit;
-use vivat_shared::details::{Details, StoreGivenUp, StoreOutage, WrongSetup};
+use vivat_shared::details::{Details, MemoryShortage, StoreGivenUp, StoreOutage, WrongSetup};
 use vivat_shared::features::LACKS_TABLES;
 use vivat_shared::files::CLOSED_TO_JOBS;
 use vivat_shared::health::describe_ms;
@@ -159,7 +159,14 @@ impl Failure {
         };
         // Task and worker say nothing about a mistake in a query.
         if let Some(mistake) = crate::query::mistake(&failure.cause) {
-            return Self::query(mistake);
+            // But a task has lacked memory on one worker, which was the largest.
+            let worker = job.details.get::<MemoryShortage>().and(failure.worker);
+            let place = worker.map(|worker| format!(" ({} on {worker})", job.job_id));
+            let message = format!("{mistake}{}", place.unwrap_or_default());
+            return Self {
+                worker,
+                ..Self::query(message)
+            };
         }
         let cause = job.cause_of(failure);
         let (code, exit) = cause_code(&cause);

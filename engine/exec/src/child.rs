@@ -493,7 +493,10 @@ impl<'t> Child<'t> {
                 let most = limits.memory_bytes.unwrap_or_default();
                 let whose = match self.settings.limits.memory_bytes {
                     Some(own) if own == most => "`memory`",
-                    Some(_) | None => "the worker",
+                    Some(_) | None => {
+                        self.attempt.host.note_memory_shortage();
+                        "the worker"
+                    }
                 };
                 format!("had {bytes} bytes in memory, {whose} allows {most}")
             }

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::{fmt, io};
 
 use parking_lot::Mutex;
@@ -41,8 +41,6 @@ pub struct Downloads {
     runs: Arc<Mutex<HashMap<Run, Arc<Copies>>>>,
     make_directory: Arc<MakeDirectory>,
     run: Run,
-    /// When the job was submitted, if this is for one of its plans.
-    submitted_at_ms: Option<u64>,
     peers: Arc<[Box<dyn Peer>]>,
     purpose: Purpose,
 }
@@ -59,8 +57,6 @@ pub(crate) enum Purpose {
 
 struct Copies {
     spool: Spool,
-    /// When the job was submitted whose plan has made copies here.
-    submitted_at_ms: OnceLock<u64>,
     by_url: Mutex<HashMap<CopyKey, Arc<OnceCell<Download>>>>,
 }
 
@@ -122,7 +118,6 @@ impl Downloads {
             runs: Arc::default(),
             make_directory: Arc::new(make_directory),
             run: (JobId(0), 0),
-            submitted_at_ms: None,
             peers: Arc::default(),
             purpose: Purpose::Read,
         }
@@ -134,20 +129,6 @@ impl Downloads {
         Self {
             run: (job, retries),
             ..self.clone()
-        }
-    }
-
-    /// Frees what the plans of another job with the same id have copied. Ids recur if one backup is
-    /// restored twice. Tasks need not call this, because they know the checksum.
-    #[must_use]
-    pub fn submitted_at(self, time_ms: u64) -> Self {
-        self.runs.lock().retain(|run, copies| {
-            let known_ms = copies.submitted_at_ms.get();
-            *run != self.run || known_ms.is_none_or(|known_ms| *known_ms == time_ms)
-        });
-        Self {
-            submitted_at_ms: Some(time_ms),
-            ..self
         }
     }
 
@@ -269,14 +250,6 @@ impl Downloads {
     }
 
     fn copies(&self) -> Result<Arc<Copies>, RemoteError> {
-        let copies = self.find_or_make_copies()?;
-        if let Some(time_ms) = self.submitted_at_ms {
-            copies.submitted_at_ms.get_or_init(|| time_ms);
-        }
-        Ok(copies)
-    }
-
-    fn find_or_make_copies(&self) -> Result<Arc<Copies>, RemoteError> {
         if let Some(copies) = self.runs.lock().get(&self.run) {
             return Ok(copies.clone());
         }
@@ -287,7 +260,6 @@ impl Downloads {
         };
         let copies = Arc::new(Copies {
             spool: Spool::new(directory, bytes_max),
-            submitted_at_ms: OnceLock::new(),
             by_url: Mutex::default(),
         });
         Ok(self.runs.lock().entry(self.run).or_insert(copies).clone())

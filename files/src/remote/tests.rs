@@ -258,15 +258,15 @@ fn secret_that_would_need_the_machines_role_or_has_a_mistake_makes_no_client() {
 }
 
 #[tokio::test]
-async fn plan_reads_the_download_of_its_own_job_and_not_that_of_a_namesake() {
+async fn plan_reads_the_download_of_its_own_job_and_not_that_of_another() {
     let server = Server::start().await;
     let location = Location::parse(&format!("{}/feed", server.url)).unwrap();
     let object = Stores::for_client().object(&location).unwrap();
     let downloads = Downloads::default();
-    for (submitted_at_ms, asks_server) in [(5, true), (5, false), (6, true)] {
-        let of_plan = downloads.for_job(JobId(1), 0).submitted_at(submitted_at_ms);
+    for (job, asks_server) in [(5, true), (5, false), (6, true)] {
+        let of_plan = downloads.for_job(JobId(job), 0);
         assert!(of_plan.find(&object).await.unwrap().crc32c.is_some());
         let requests = std::mem::take(&mut *server.requests.lock());
-        assert_eq!(!requests.is_empty(), asks_server, "{submitted_at_ms}");
+        assert_eq!(!requests.is_empty(), asks_server, "{job}");
     }
 }

@@ -334,6 +334,16 @@ pub enum Command {
     SetLimits(LimitChange),
     /// Drains or removes a worker that asks for it. Since [`Level::V0_6`].
     LeaveCluster(LeaveRequest),
+    /// Takes back attempts whose grants or calls do not get through to a worker that still sends
+    /// heartbeats. Since [`Level::V0_8`].
+    RecallAttempts {
+        /// The term of the leader that has waited for them; refused in a later one.
+        term: u64,
+        /// The worker; its epoch must be current.
+        worker: WorkerEpoch,
+        /// Those that are no longer granted to it are ignored.
+        attempts: Vec<AttemptId>,
+    },
 }
 
 /// Assigns a task to a worker.

@@ -65,6 +65,11 @@
 //! | 7 | 0.8.0 | a schedule appends no time again that has succeeded, or that may have |
 //! | 7 | 0.8.0 | a skipped time that no run covers is a gap; so is a follower's run on a part |
 //! | 7 | 0.8.0 | a restored state knows the last entry of its backup |
+//! | 7 | 0.8.0 | a cluster that was restored skips the job numbers up to the time |
+//! | 7 | 0.8.0 | the leader recalls attempts whose messages do not get through |
+//! | 7 | 0.8.0 | a task that lacks memory or disk moves to a larger worker |
+//! | 7 | 0.8.0 | early stages get a part of the disks, and give way if one is full |
+//! | 7 | 0.8.0 | only a task that the store has served ends the wait for it |
 //!
 //! A released level is frozen: `tests/released` replays its logs. A new rule needs a new level.
 //!

@@ -135,6 +135,9 @@ pub const RESUMABLE_MAX: usize = 64;
 pub const SURVEYS_MAX: u32 = 8;
 /// Stages of one query that run before their turn.
 pub const EARLY_STAGES_MAX: usize = 32;
+/// No stage begins early while the outputs of a query's early stages take the workers' disks
+/// divided by this number. Their second copies take as much again.
+pub const EARLY_DISK_DIVISOR: u64 = 16;
 /// A further stage of a query begins while fewer tasks than this are left for each slot.
 pub const OPEN_TASKS_PER_SLOT: u32 = 2;
 /// How long an ended job keeps its finished tasks for a retry, in milliseconds: a day, so that a

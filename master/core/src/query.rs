@@ -64,10 +64,8 @@ fn grant_details(state: &State, job: &Job, task: TaskId, worker: WorkerId) -> De
         details = job.details();
         // Below that level, a restore cannot mark its jobs.
         if state.level() >= Level::V0_5 {
-            let is_restored = details.all::<RestoredJob>().next().is_some();
             details.add(&JobOrigin {
                 submitted_at_ms: job.submitted_at_ms,
-                was_never_planned: job.counts.succeeded == 0 && !is_restored,
             });
         }
     } else if task.kind == TaskKind::Reduce {

@@ -462,3 +462,31 @@ fn unreachable_input_is_judged_by_the_stage_of_its_task() {
     let scan = fail_often("1,1/0,1,1/1/2 keys=1,2,3,4", &[0], 2);
     assert_eq!((reader, scan), (JobState::Running, JobState::Failed));
 }
+
+#[test]
+fn query_that_would_fail_for_a_full_disk_begins_again_without_early_stages() {
+    let mut query = Query::at_level(Level::V0_8);
+    query.plan(JOIN);
+    query.report(1, "reduced", "blocks=10:1");
+    while query.active().stage().is_some() {
+        query.report(0, "failed", "disk-full");
+    }
+    assert_eq!(query.datasets(), 0);
+
+    query.plan(JOIN);
+    assert_eq!(query.open().len(), 1);
+    assert_eq!(query.finish(), [0, 1, 2, 3]);
+}
+
+#[test]
+fn task_without_memory_moves_to_a_larger_worker_only_if_those_have_many_slots() {
+    for (small_slots, keeps_plan) in [(2, true), (20, false)] {
+        let mut query = Query::at_level(Level::V0_8);
+        let small = format!("slots={small_slots} memory={}", small_slots * 100);
+        query.run(&format!("register small {small}"));
+        query.run("register large slots=2 memory=2000");
+        query.plan(JOIN);
+        query.report_from("worker-3", 0, "outdated", "memory: short");
+        assert_eq!(query.active().stage().is_some(), keeps_plan);
+    }
+}

@@ -38,9 +38,7 @@ pub(super) async fn leave_cluster(
         receives_upload: false,
         awaits_holders: false,
     };
-    let outcome = leader
-        .leave_cluster(asked, request.deadline_ms, &request.datasets)
-        .await;
+    let outcome = leader.leave_cluster(asked, request.deadline_ms).await;
     let holdings = outcome.as_ref().copied().unwrap_or_default();
     let answer = leader
         .read_decided(|state, _| describe(state, worker, holdings))

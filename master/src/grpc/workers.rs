@@ -151,11 +151,12 @@ impl WorkerService for Services {
         let disk = DiskFigures::from(&request);
         let worker = self.calling_worker(&caller, request.worker)?;
         let held = attempts(request.held)?;
-        let checks = checks(request.checks.unwrap_or_default(), &request.progress)?;
+        let mut checks = checks(request.checks.unwrap_or_default(), &request.progress)?;
         let progress = progress(request.progress)?;
-        let kill = leader
+        let compared = leader
             .heartbeat(worker, &held, &progress)
             .map_err(|error| self.status(error))?;
+        checks.undelivered = compared.missing;
         let health = health::exchange(&leader, worker, checks);
         let idle_beats = match held.is_empty() {
             true => leader.let_rest(worker),
@@ -179,7 +180,7 @@ impl WorkerService for Services {
         let common = self.common_answer.get(|| self.answer_to_all());
         let gone = leader.gone(request.datasets.into_iter().map(DatasetId));
         Ok(Response::new(v1::HeartbeatResponse {
-            kill: to_wire(kill),
+            kill: to_wire(compared.unknown),
             ended_jobs: jobs_with(JobFiles::Unneeded),
             kept_jobs: jobs_with(JobFiles::Kept),
             gone_datasets: gone.into_iter().map(|dataset| dataset.0).collect(),
@@ -371,9 +372,7 @@ impl WorkerService for Services {
         let leader = self.leader_for_worker()?;
         let (caller, request) = opened(request)?;
         let worker = self.calling_worker(&caller, request.worker)?;
-        let holdings = leader
-            .leave(worker, request.deadline_ms, &request.datasets)
-            .await;
+        let holdings = leader.leave(worker, request.deadline_ms).await;
         let holdings = holdings.map_err(|error| self.status(error))?;
         Ok(Response::new(v1::LeaveResponse {
             attempts_held: holdings.attempts,
@@ -461,6 +460,8 @@ fn checks(told: v1::WorkerChecks, running: &[v1::AttemptProgress]) -> Result<Che
             .iter()
             .map(|told| Ok((required(told.attempt, "attempt")?.try_into()?, told.into())))
             .collect::<Result<_, WireError>>()?,
+        undelivered: Vec::new(),
+        missing_leader: attempts(told.missing_leader)?,
     })
 }
 

@@ -3,7 +3,7 @@
 //! `vivat_core::health` judges, and `vivat_core::rescues` chooses. This loop gives them what the
 //! heartbeats have said, and proposes what they return.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +30,8 @@ pub(crate) struct HealthTracker {
     watch: Mutex<Watch>,
     /// The orders for the next heartbeats. Each pass replaces them.
     abandon: Mutex<BTreeMap<WorkerEpoch, Vec<AttemptId>>>,
+    /// The attempts that no pull may get. Each pass replaces them.
+    withheld: Mutex<BTreeSet<AttemptId>>,
 }
 
 /// The part of a heartbeat's answer that is about health.
@@ -47,12 +49,20 @@ impl HealthTracker {
         Self {
             watch: Mutex::new(Watch::new(speed as u64)),
             abandon: Mutex::default(),
+            withheld: Mutex::default(),
         }
     }
 
     /// Returns the evidence. Take this lock after that of the state, never before.
     pub(super) fn watch(&self) -> MutexGuard<'_, Watch> {
         self.watch.lock()
+    }
+
+    /// Leaves out the attempts that are about to be recalled.
+    pub(super) fn deliverable(&self, mut missing: Vec<AttemptId>) -> Vec<AttemptId> {
+        let withheld = self.withheld.lock();
+        missing.retain(|attempt| !withheld.contains(attempt));
+        missing
     }
 
     /// Adds the stalled attempts and the last readers to a view.
@@ -157,15 +167,21 @@ async fn record_health(leader: &Leader) {
 async fn rescue(leader: &Leader) {
     if !leader.raft.read(vivat_core::may_need_rescues) && leader.health.watch().still().is_empty() {
         leader.health.abandon.lock().clear();
+        leader.health.withheld.lock().clear();
         return;
     }
 
     let attempts = leader.sessions().liveness_of_attempts();
     let liveness = leader.with_limits(attempts);
-    let Rescues { backups, abandon } = leader
+    let Rescues {
+        backups,
+        abandon,
+        recall,
+    } = leader
         .raft
         .read(|state| vivat_core::rescues(state, &liveness));
     *leader.health.abandon.lock() = abandon;
+    recall_attempts(leader, &recall).await;
     if backups.is_empty() {
         return;
     }
@@ -180,4 +196,27 @@ async fn rescue(leader: &Leader) {
     leader.metrics.backups.inc_by(backups.len() as u64);
     // A backup that is refused or lost is chosen again in the next pass.
     let _granted = leader.grant(backups).await;
+}
+
+async fn recall_attempts(leader: &Leader, wanted: &BTreeMap<WorkerEpoch, Vec<AttemptId>>) {
+    let term = leader.term;
+    let age_ms = leader.raft.age_ms(term);
+    let commands = leader.raft.read(|state| {
+        let mut watch = leader.health.watch();
+        let commands = watch.recall(state, wanted, term, age_ms);
+        *leader.health.withheld.lock() = watch.withheld();
+        commands
+    });
+    if commands.is_empty() {
+        return;
+    }
+    tracing::warn!(
+        workers = commands.len(),
+        term,
+        "recalling attempts whose messages are lost"
+    );
+    // A recall that is refused or lost is chosen again in the next pass.
+    if let Err(error) = leader.propose(commands).await {
+        tracing::debug!(term, error = %error, "attempts not recalled");
+    }
 }

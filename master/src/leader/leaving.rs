@@ -173,10 +173,9 @@ impl Leader {
         &self,
         mut request: LeaveRequest,
         deadline_ms: Option<u64>,
-        datasets: &[u64],
     ) -> Result<Holdings, LeaderError> {
         let worker = request.worker;
-        self.note_request(worker, datasets)?;
+        self.note_request(worker)?;
         if let Some(deadline_ms) = deadline_ms {
             self.drain_within(worker, deadline_ms).await?;
         }
@@ -224,9 +223,8 @@ impl Leader {
         &self,
         worker: WorkerEpoch,
         deadline_ms: u64,
-        datasets: &[u64],
     ) -> Result<Holdings, LeaderError> {
-        self.note_request(worker, datasets)?;
+        self.note_request(worker)?;
         self.drain_within(worker, deadline_ms).await?;
         self.holdings(worker.worker).await
     }
@@ -245,9 +243,8 @@ impl Leader {
         }
     }
 
-    fn note_request(&self, worker: WorkerEpoch, datasets: &[u64]) -> Result<(), LeaderError> {
+    fn note_request(&self, worker: WorkerEpoch) -> Result<(), LeaderError> {
         self.hear(worker)?;
-        self.note_held_datasets(worker.worker, datasets);
         let now_ms = self.departures.in_ms(Instant::now());
         let mut departures = self.departures.departures.lock();
         departures.note_request(worker.worker, now_ms);

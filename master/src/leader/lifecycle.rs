@@ -217,7 +217,7 @@ impl Lifecycle {
             job_streams: Arc::new(Semaphore::new(JOB_STREAMS_MAX)),
             noops: Arc::new(Semaphore::new(NOOPS_MAX)),
             backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
-            data: super::data::DatasetTracker::default(),
+            data: self.raft.read(super::data::DatasetTracker::new),
             health: health::HealthTracker::new(),
             authority: self.authority.clone(),
             alarm: Alarm::default(),

@@ -323,8 +323,8 @@ impl Leader {
         Ok(())
     }
 
-    /// Handles a heartbeat: renews the lease, stores the progress, and returns which of the held
-    /// attempts the worker must kill.
+    /// Handles a heartbeat: renews the lease, stores the progress, and returns how the held
+    /// attempts differ from the granted ones.
     ///
     /// # Errors
     ///
@@ -334,7 +334,7 @@ impl Leader {
         worker: WorkerEpoch,
         held: &[AttemptId],
         progress: &BTreeMap<AttemptId, Progress>,
-    ) -> Result<Vec<AttemptId>, LeaderError> {
+    ) -> Result<vivat_core::Reconciliation, LeaderError> {
         self.hear(worker)?;
         let age_ms = self.raft.age_ms(self.term);
         {
@@ -342,11 +342,11 @@ impl Leader {
             sessions.note_held(worker, held);
             sessions.note_progress(worker, progress, age_ms);
         }
-        let kill = self
+        let compared = self
             .raft
-            .read(|state| vivat_core::reconcile(state, worker, held).unknown);
-        self.check_kills(&kill)?;
-        Ok(kill)
+            .read(|state| vivat_core::reconcile(state, worker, held));
+        self.check_kills(&compared.unknown)?;
+        Ok(compared)
     }
 
     /// Returns the status texts of a job's running attempts.

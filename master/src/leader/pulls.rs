@@ -3,7 +3,8 @@
 //! A pull lists the attempts that its worker holds. Attempts that are granted to the worker and
 //! missing from the list are delivered, no matter which leader granted them and when. This one rule
 //! covers new grants, lost answers and dead leaders, so this module remembers no grants. Attempts
-//! that the worker holds without a grant must be killed, and the answer says so.
+//! that the worker holds without a grant must be killed, and the answer says so. `health` keeps
+//! the deadline for a grant that never arrives.
 //!
 //! Each worker has at most one waiting pull. A newer pull replaces it.
 
@@ -77,7 +78,7 @@ impl Leader {
             let compared = vivat_core::reconcile(state, worker, &request.held);
             Delivery {
                 kill: compared.unknown,
-                ..delivery(state, compared.missing)
+                ..delivery(state, self.health.deliverable(compared.missing))
             }
         });
         self.check_kills(&delivery.kill)?;
@@ -136,7 +137,7 @@ impl Leader {
         };
         let delivery = self.raft.read(|state| {
             let compared = vivat_core::reconcile(state, worker, &held);
-            delivery(state, compared.missing)
+            delivery(state, self.health.deliverable(compared.missing))
         });
         let mut sessions = self.sessions();
         if !delivery.assignments.is_empty() {

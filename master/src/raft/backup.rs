@@ -329,9 +329,6 @@ pub fn restore(
     let log_id = LogId::new(committed_leader(term), index + 1);
     let begin_anew = first_entry(&state);
     vivat_core::apply(&mut state, log_id.index, &begin_anew);
-    // Workers may have the blocks of an earlier restore of this backup. No cluster makes a dataset
-    // in every millisecond, so their numbers are below the time.
-    state.skip_datasets_up_to(WallClock::default().now_ms());
     let node = MemberNode {
         seat: seat.0,
         raft_address: raft_address.to_owned(),
@@ -370,11 +367,15 @@ pub fn restore(
 }
 
 fn first_entry(state: &State) -> Proposal {
+    let time_ms = WallClock::default().now_ms();
     Proposal {
         proposed_at_ms: state.now_ms(),
         term: state.term(),
         age_ms: state.age_ms(),
-        commands: vec![SeatCommand::BeginAnew.into()],
+        commands: vec![
+            SeatCommand::BeginAnew.into(),
+            SeatCommand::SkipIds { time_ms }.into(),
+        ],
         callers: BTreeMap::new(),
     }
 }

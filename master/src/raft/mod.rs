@@ -25,6 +25,7 @@ mod machine;
 mod membership;
 mod network;
 mod node;
+mod padding;
 mod peers;
 mod replay;
 mod server;

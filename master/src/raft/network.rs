@@ -33,6 +33,7 @@ use vivat_shared::ids::{ClusterId, NodeId, Seat};
 
 use super::codec::{self, Candidacy, Codec};
 use super::following::Following;
+use super::padding::{AppendPadding, PADDING};
 use super::peers::{KeepAliveTimeout, Peers};
 use super::types::{MemberNode, Snapshot, TypeConfig, Vote};
 use super::wire::{self, Target};
@@ -80,6 +81,7 @@ impl Network {
             timeout,
             clients: Mutex::default(),
             failures: AtomicUsize::new(0),
+            padding: Arc::default(),
             target: Target {
                 cluster_id: self.cluster_id,
                 node_id: NodeId(target),
@@ -112,6 +114,7 @@ pub struct Connection {
     clients: Mutex<BTreeMap<String, RaftServiceClient<Channel>>>,
     /// Counts failures. After each one, the next call tries the next address.
     failures: AtomicUsize,
+    padding: Arc<AppendPadding>,
     target: Target,
     stall: Duration,
 }
@@ -209,6 +212,7 @@ impl RaftNetworkV2<C> for Connection {
     ) -> Result<VoteResponse<C>, Failure> {
         let message = proto::RequestVoteRequest {
             payload: codec::encode(&Candidacy::from(rpc)),
+            padding: PADDING,
         };
         let request = self.request(message, &option);
         let mut client = self.client()?;
@@ -224,6 +228,7 @@ impl RaftNetworkV2<C> for Connection {
     ) -> Result<VoteResponse<C>, Failure> {
         let message = proto::RequestPreVoteRequest {
             payload: codec::encode(&Candidacy::from(rpc)),
+            padding: PADDING,
         };
         let request = self.request(message, &option);
         let mut client = self.client()?;
@@ -299,12 +304,14 @@ impl Connection {
         let term = first.vote.leader_id.term;
         let sent = Arc::new(AtomicU64::new(0));
         let counted = Arc::clone(&sent);
+        let padding = Arc::clone(&self.padding);
         let messages = stream::once(futures_util::future::ready(first))
             .chain(input)
             .map(move |rpc| {
                 counted.fetch_add(1, Ordering::Relaxed);
                 proto::StreamAppendRequest {
                     payload: codec::encode(&rpc),
+                    padding: padding.next(),
                 }
             });
         // Set no deadline in the metadata, because it would apply to the whole stream.

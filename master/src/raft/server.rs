@@ -12,6 +12,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, VoteRequest};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Server;
@@ -149,14 +150,21 @@ impl RaftService for RaftServer {
     ) -> Result<Response<Self::StreamAppendStream>, Status> {
         let running = self.running(request.metadata())?;
         let shared = Arc::clone(&running.shared);
-        let appends = appends(request.into_inner(), running.ends.guard())
-            .inspect(move |append| shared.latency().heard(&append.vote));
+        // The next answer returns the padding of a request, whichever request it answers.
+        let padding = Arc::new(Mutex::new(Bytes::new()));
+        let appends = appends(
+            request.into_inner(),
+            running.ends.guard(),
+            Arc::clone(&padding),
+        )
+        .inspect(move |append| shared.latency().heard(&append.vote));
         let answers = running
             .raft
             .stream_append(appends)
-            .map(|answer| match answer {
+            .map(move |answer| match answer {
                 Ok(answer) => Ok(proto::StreamAppendResponse {
                     payload: codec::encode(&answer.map_err(StreamAppendError::from)),
+                    padding: std::mem::take(&mut padding.lock()),
                 }),
                 Err(error) => Err(stopped(error)),
             });
@@ -170,7 +178,11 @@ impl RaftService for RaftServer {
         let raft = self.raft(request.metadata())?;
         let rpc = vote_request(raft, &request.get_ref().payload)?;
         let payload = codec::encode(&raft.vote(rpc).await.map_err(stopped)?);
-        Ok(Response::new(proto::RequestVoteResponse { payload }))
+        let padding = request.into_inner().padding;
+        Ok(Response::new(proto::RequestVoteResponse {
+            payload,
+            padding,
+        }))
     }
 
     async fn request_pre_vote(
@@ -180,7 +192,11 @@ impl RaftService for RaftServer {
         let raft = self.raft(request.metadata())?;
         let rpc = vote_request(raft, &request.get_ref().payload)?;
         let payload = codec::encode(&raft.pre_vote(rpc).await.map_err(stopped)?);
-        Ok(Response::new(proto::RequestPreVoteResponse { payload }))
+        let padding = request.into_inner().padding;
+        Ok(Response::new(proto::RequestPreVoteResponse {
+            payload,
+            padding,
+        }))
     }
 
     async fn install_snapshot(
@@ -220,14 +236,15 @@ fn vote_request(raft: &OurRaft, payload: &[u8]) -> Result<VoteRequest<TypeConfig
 fn appends(
     requests: Streaming<proto::StreamAppendRequest>,
     guard: EndGuard,
+    unanswered_padding: Arc<Mutex<Bytes>>,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin + Send + 'static {
     let next = async |(mut requests, mut guard): (Streaming<_>, EndGuard)| match requests
         .message()
         .await
     {
-        Ok(Some(proto::StreamAppendRequest { payload })) => {
+        Ok(Some(proto::StreamAppendRequest { payload, padding })) => {
             let append = wire::decode(&payload).ok()?;
-            Some((append, (requests, guard)))
+            Some(((append, padding), (requests, guard)))
         }
         Ok(None) => {
             guard.close();
@@ -235,7 +252,15 @@ fn appends(
         }
         Err(_) => None,
     };
-    stream::unfold((requests, guard), next).boxed()
+    let keep_padding = move |(append, padding): (_, Bytes)| {
+        if !padding.is_empty() {
+            *unanswered_padding.lock() = padding;
+        }
+        append
+    };
+    stream::unfold((requests, guard), next)
+        .map(keep_padding)
+        .boxed()
 }
 
 async fn receive_snapshot(

@@ -86,15 +86,20 @@ async fn worker_waits_for_an_upload_whose_first_block_is_on_its_way() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stopping_worker_waits_for_an_upload_that_only_it_knows_to_be_there() {
-    let (cluster, dataset) = cluster_with_dataset().await;
-    let worker = Worker::register(&cluster, "stopping").await;
-    let request = v1::LeaveRequest {
-        worker: Some(worker.epoch.into()),
-        deadline_ms: 0,
-        datasets: vec![dataset],
+async fn new_leader_keeps_a_worker_that_may_get_blocks_of_an_earlier_upload() {
+    let (mut cluster, dataset) = cluster_with_dataset().await;
+    let worker = Worker::register(&cluster, "chosen").await;
+    let request = v1::PlaceBlocksRequest {
+        dataset,
+        block_bytes: 10,
+        ..v1::PlaceBlocksRequest::default()
     };
-    let mut leader = client(cluster.leader_channel().await);
-    let answer = leader.leave(request).await.unwrap().into_inner();
-    assert!(answer.reason.contains("upload"), "{answer:?}");
+    let mut data = DataServiceClient::new(cluster.leader_channel().await);
+    data.place_blocks(request).await.unwrap();
+
+    cluster.kill(cluster.leader().await);
+
+    assert_eq!(leave(&cluster, &worker).await.uploads, 1);
+    let later = Worker::register(&cluster, "later").await;
+    assert!(leave(&cluster, &later).await.has_left);
 }

@@ -210,9 +210,7 @@ async fn vote_for(
     cluster_id: Option<String>,
     node_id: Option<String>,
 ) -> Result<(), Status> {
-    let mut request = Request::new(proto::RequestVoteRequest {
-        payload: Vec::new().into(),
-    });
+    let mut request = Request::new(proto::RequestVoteRequest::default());
     if let Some(cluster_id) = cluster_id {
         let value = cluster_id.parse().unwrap();
         request.metadata_mut().insert("vivat-cluster", value);

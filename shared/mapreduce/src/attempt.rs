@@ -69,6 +69,10 @@ pub trait Host: Debug {
     fn secret_paths(&self) -> Vec<PathBuf> {
         Vec::new()
     }
+
+    /// Notes that a command has needed more memory than this worker allows.
+    #[doc(hidden)]
+    fn note_memory_shortage(&self) {}
 }
 
 /// The host of tasks that run outside of a worker. It throws logs away.

@@ -84,6 +84,7 @@ pub fn replan_text(reason: &ReplanReason) -> String {
         ReplanReason::WrongGuess => WRONG_GUESS.to_owned(),
         ReplanReason::DiskFull => DISK_FULL.to_owned(),
         ReplanReason::TableChanged => "table: another writer has changed its rows".to_owned(),
+        ReplanReason::EarlyStages => "order: a disk was full of stages that ran early".to_owned(),
         ReplanReason::Unknown(text) => text.clone(),
     };
     text.truncate(text.floor_char_boundary(STATUS_BYTES_MAX));

@@ -6,17 +6,13 @@ use super::{Detail, Rule, Scope};
 
 const RESTORES_MAX: u8 = 8;
 
-/// What tells a job from another with the same id. Ids recur if one backup is restored twice.
-/// Masters send it with the grants of plans and commits, and never store it.
+/// When a job was submitted, which a restored job compares with the changes of its table. Masters
+/// send it with the grants of plans and commits, and never store it.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct JobOrigin {
     /// In milliseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub submitted_at_ms: u64,
-    /// No plan of the job has succeeded, in any of its retries, and it comes from no backup. So a
-    /// result under its id is another job's.
-    #[prost(bool, tag = "2")]
-    pub was_never_planned: bool,
 }
 
 impl Detail for JobOrigin {

@@ -148,6 +148,32 @@ impl Detail for StoreAnswered {
     }
 }
 
+/// The stores that have served an attempt which was granted while its job waited for one.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct StoresServed {
+    /// As in [`StoreOutage`]. There are none if the attempt did not need a store.
+    #[prost(string, repeated, tag = "1")]
+    pub stores: Vec<String>,
+}
+
+impl Detail for StoresServed {
+    const KIND: &'static str = "stores-that-served-tries";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Failure);
+}
+
+/// An attempt has failed because its worker gave it too little memory.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct MemoryShortage {
+    /// True if a command lacked it. Otherwise the slot did.
+    #[prost(bool, tag = "1")]
+    pub is_of_command: bool,
+}
+
+impl Detail for MemoryShortage {
+    const KIND: &'static str = "shortages-of-memory";
+    const RULE: Rule = Rule::ONE.with_scope(Scope::Failure);
+}
+
 /// The job has waited for a store, for as long as it may, and has then failed.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct StoreGivenUp {

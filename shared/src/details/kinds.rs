@@ -469,6 +469,7 @@ impl DiscardedPlan {
             ReplanReason::WrongGuess,
             ReplanReason::DiskFull,
             ReplanReason::TableChanged,
+            ReplanReason::EarlyStages,
         ]
         .into_iter()
         .find(|reason| reason.kill_reason() == self.reason())

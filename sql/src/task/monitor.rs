@@ -127,7 +127,8 @@ impl Activity {
         if self.can_replan {
             return Ok(ReplanReason::OutOfMemory);
         }
-        Err(SqlError::new(&self.consumer.shortage()).into())
+        let error = EngineError::from(SqlError::new(&self.consumer.shortage()));
+        Err(EngineError::OutOfMemory(error.cause()))
     }
 }
 

@@ -8,7 +8,7 @@ use crate::master::Condition;
 use crate::recipe::{Fault, Feature};
 use crate::restore;
 use crate::strikes::Strike;
-use crate::worker::{Leaving, MachineFaults, Mount, leaving};
+use crate::worker::{Leaving, MachineFaults, Mount, NarrowLink, Size, leaving};
 use crate::world::World;
 
 impl World {
@@ -108,6 +108,13 @@ impl World {
             Fault::CutOff => self.break_machine(machine, Fact::WorkerCutOff, |faults| {
                 faults.is_cut_off = true;
             }),
+            Fault::LoseLargeMessages => {
+                let link = NarrowLink::draw(&mut self.env.dice);
+                self.break_machine(machine, Fact::LinkNarrowed, |faults| {
+                    faults.narrow_link = Some(link);
+                });
+            }
+            Fault::StopProcess => self.stop_process(machine),
             Fault::LoseMount => self.break_machine(machine, Fact::MountLost, |faults| {
                 faults.mount = Mount::Missing;
             }),
@@ -236,6 +243,7 @@ impl World {
         for (kept, machine) in lasting.iter_mut().zip(&self.machines) {
             *kept = MachineFaults {
                 is_cut_off: false,
+                narrow_link: machine.faults.narrow_link.map(NarrowLink::only_to_masters),
                 is_full: false,
                 lacks_secret: false,
                 ..machine.faults
@@ -251,12 +259,20 @@ impl World {
         let healthy = self.env.dice.index(lasting.len());
         lasting[healthy] = MachineFaults::default();
         let odd = (healthy + 1) % lasting.len();
+        if odd == healthy {
+            return lasting;
+        }
         let mut witnesses = lasting.iter().enumerate().filter(|(at, _)| *at != odd);
         let has_two_witnesses =
             lasting.len() > 2 && witnesses.all(|(_, kept)| *kept == MachineFaults::default());
         lasting[odd] = MachineFaults {
             // The leader needs two workers that reach each other to blame a third.
             is_cut_off: self.machines[odd].faults.is_cut_off && has_two_witnesses,
+            narrow_link: if has_two_witnesses {
+                self.machines[odd].faults.narrow_link
+            } else {
+                lasting[odd].narrow_link
+            },
             ..self.machines[odd].faults
         };
         lasting
@@ -312,7 +328,10 @@ impl World {
             }
             self.apply_soon(master);
         }
-        for (machine, lasting) in self.lasting_faults().into_iter().enumerate() {
+        for (machine, mut lasting) in self.lasting_faults().into_iter().enumerate() {
+            // A task that needs a large worker waits for its hours, so they must begin again.
+            lasting.rests &=
+                !self.recipe.has(Feature::Sizes) || self.machines[machine].size == Size::Small;
             if lasting != MachineFaults::default() {
                 self.env.note(Fact::FaultLasted);
                 self.env

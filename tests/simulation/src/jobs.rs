@@ -37,6 +37,11 @@ const STORED: &str = "stored";
 pub const APPENDS: &str = "appends";
 pub const READS_FEED: &str = "feed";
 pub const USES_STORE: &str = "store";
+/// Parameters that say what a job needs: links that pass large messages, and a large machine for
+/// its first map or for the first task of each stage.
+pub const LONG_TEXT: &str = "long-text";
+pub const NEEDS_DISK: &str = "disk";
+pub const NEEDS_MEMORY: &str = "much-memory";
 /// The name of the only secret.
 pub const SECRET: &str = "key";
 /// Number of blocks in each uploaded dataset. Each block is one split.
@@ -203,6 +208,10 @@ pub fn draw(dice: &mut Prng, number: usize, level: Level) -> JobSpec {
 
 /// Lets a job use some of the things that its run has.
 pub fn add_features(dice: &mut Prng, recipe: &Recipe, spec: &mut JobSpec) {
+    if recipe.has_fault(Fault::LoseLargeMessages) && dice.chance(500) {
+        let parameters = &mut spec.steps[0].parameters;
+        parameters.insert(LONG_TEXT.to_owned(), String::new());
+    }
     let is_plain = [Nature::Honest, Nature::Varying].contains(&Nature::of(spec));
     if is_plain && spec.steps.len() == 1 && recipe.has(Feature::Commands) && dice.chance(600) {
         COMMAND_PROGRAM.clone_into(&mut spec.steps[0].program);
@@ -213,11 +222,18 @@ pub fn add_features(dice: &mut Prng, recipe: &Recipe, spec: &mut JobSpec) {
 
     let writes_folder = matches!(spec.output, OutputLocation::Directory { .. });
     let is_single = spec.steps.len() == 1 && Nature::of(spec) != Nature::Staged;
+    let has_sizes = recipe.has(Feature::Sizes);
+    let is_query = Nature::of(spec) == Nature::Staged;
+    if has_sizes && is_plain && dice.chance(300) {
+        spec.attempts_max = 2;
+    }
     let may_append = recipe.has(Feature::Appends) && is_single && writes_folder;
     for (name, value, is_possible) in [
         (APPENDS, "", may_append),
         (READS_FEED, "", recipe.has(Feature::Feeds) && is_single),
         (USES_STORE, "", recipe.has_fault(Fault::ToggleStore)),
+        (NEEDS_DISK, "", has_sizes && is_plain),
+        (NEEDS_MEMORY, "", has_sizes && is_query),
         (SECRETS, SECRET, recipe.has_fault(Fault::LoseSecret)),
     ] {
         if is_possible && dice.chance(600) {

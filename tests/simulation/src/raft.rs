@@ -230,6 +230,7 @@ impl World {
     /// Cuts the log back to the oracle's state, which is that of a backup, and begins anew there.
     pub fn begin_anew(&mut self) {
         self.end_term();
+        let time_ms = crate::master::true_time_ms(self.env.now_ms);
         self.raft.inherited.clear();
         self.raft.first_term = self.raft.term + 1;
         let state = self.oracle.state();
@@ -246,7 +247,10 @@ impl World {
                 proposed_at_ms: state.now_ms(),
                 term: state.term(),
                 age_ms: state.age_ms(),
-                commands: vec![SeatCommand::BeginAnew.into()],
+                commands: vec![
+                    SeatCommand::BeginAnew.into(),
+                    SeatCommand::SkipIds { time_ms }.into(),
+                ],
                 callers: BTreeMap::new(),
             },
             sent_at_ms: self.env.now_ms,

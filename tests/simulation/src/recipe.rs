@@ -34,6 +34,10 @@ pub enum Fault {
     Recover,
     HangDisk,
     CutOff,
+    /// Makes a machine's links lose large messages in one direction.
+    LoseLargeMessages,
+    /// Stops the process of one running attempt, until somebody ends that attempt.
+    StopProcess,
     LoseMount,
     HangMount,
     EndHours,
@@ -69,6 +73,12 @@ pub enum Feature {
     Requests,
     /// Two schedules append to tables, and an operator follows their advice.
     Pipeline,
+    /// Machines differ in memory and disk, and some tasks fit only on the large ones.
+    Sizes,
+    /// The disks have just the room for running the stages of a query one after the other.
+    TightDisks,
+    /// The cluster begins with a single machine.
+    OneMachine,
 }
 
 /// The faults of every run.
@@ -98,9 +108,11 @@ const FAULTS: [(Fault, u64); 19] = [
 ];
 
 /// The faults that need the newest level.
-const NEWER_FAULTS: [(Fault, u64); 14] = [
+const NEWER_FAULTS: [(Fault, u64); 16] = [
     (Fault::HangDisk, 1),
     (Fault::CutOff, 1),
+    (Fault::LoseLargeMessages, 1),
+    (Fault::StopProcess, 1),
     (Fault::LoseMount, 1),
     (Fault::HangMount, 1),
     (Fault::EndHours, 1),
@@ -115,7 +127,7 @@ const NEWER_FAULTS: [(Fault, u64); 14] = [
     (Fault::BackUpOrRestore, 1),
 ];
 
-const FEATURES: [(Feature, u64); 8] = [
+const FEATURES: [(Feature, u64); 11] = [
     (Feature::SlotLimit, 150),
     (Feature::LastingFaults, 600),
     (Feature::Autoscaler, 400),
@@ -124,6 +136,9 @@ const FEATURES: [(Feature, u64); 8] = [
     (Feature::Commands, 300),
     (Feature::Requests, 300),
     (Feature::Pipeline, 500),
+    (Feature::Sizes, 300),
+    (Feature::TightDisks, 400),
+    (Feature::OneMachine, 80),
 ];
 
 /// Returns every fault. The compiler reports a variant that is in none of the lists.

@@ -1,5 +1,7 @@
 //! Jobs whose plan appends stages: their plan, and what their tasks report.
 
+use std::collections::BTreeSet;
+
 use vivat_shared::attempt::{ClosedBroadcast, Counters, PlanFindings};
 use vivat_shared::ids::{AttemptId, RoundId};
 use vivat_shared::job::JobSpec;
@@ -79,4 +81,16 @@ pub fn is_stored(plan: RoundId) -> bool {
 #[must_use]
 pub fn outdates(attempt: AttemptId) -> bool {
     attempt.job().0.is_multiple_of(2) && (attempt.task.round.round, attempt.task.index) == (1, 0)
+}
+
+/// Returns how many outputs of stages exist at once, if the stages run one after the other.
+#[must_use]
+pub fn outputs_at_once(spec: &JobSpec) -> usize {
+    let stages = of(spec);
+    let while_running = |running: usize| {
+        let inputs = stages[running..].iter().flat_map(|stage| &stage.inputs);
+        let read: BTreeSet<usize> = inputs.map(|input| input.stage as usize).collect();
+        read.range(..running).count() + 1
+    };
+    (0..stages.len()).map(while_running).max().unwrap_or(1)
 }

@@ -14,10 +14,13 @@ use vivat_shared::attempt::SegmentLocation;
 use vivat_shared::details::DownloadHolder;
 use vivat_shared::health::{HealthCause, HealthStatus};
 use vivat_shared::ids::{BlockId, JobId, TaskKind, WorkerId};
+use vivat_shared::job::{InputPattern, Visibility};
+use vivat_shared::task_settings::SECRETS;
 use vivat_shared::view::{WorkerState, WorkerView};
 
 use crate::event::{Delivery, MachineAt, MasterAt};
 use crate::evidence::Fact;
+use crate::jobs::{self, SECRET};
 use crate::oracle::Violation;
 use crate::worker::{Machine, MachineFaults};
 use crate::world::World;
@@ -76,6 +79,13 @@ fn machine(world: &World, worker: WorkerId) -> Option<&Machine> {
 /// Returns true if the log has a worker as registered and not draining.
 pub fn is_live(state: &State, worker: &Worker) -> bool {
     worker.is_registered() && !vivat_core::drain::is_draining(state, worker)
+}
+
+/// Returns true if a worker sees the paths of a job, and has announced the secret that it names.
+pub fn could_run(worker: &Worker, job: &Job) -> bool {
+    let is_elsewhere = |input: &InputPattern| matches!(&input.visibility, Visibility::Host(host) if *host != worker.info.host);
+    let has_secret = worker.secrets().0.contains_key(SECRET);
+    !job.spec.inputs.iter().any(is_elsewhere) && (has_secret || !jobs::has(&job.spec, SECRETS))
 }
 
 pub fn is_lost(state: &State, worker: WorkerId) -> bool {
@@ -190,7 +200,7 @@ pub fn check_may_go(world: &mut World, at: MasterAt, worker: WorkerId, has_asked
     let must_stay_for = |job: &&Job| {
         let could_read = |other: &WorkerView| {
             let status = other.health.as_ref().map(|health| health.status);
-            let suits = |other: &Worker| other.can_read_for(job) && other.has_secrets_for(job);
+            let suits = |other: &Worker| could_run(other, job);
             other.state == WorkerState::Live
                 && status != Some(HealthStatus::Unhealthy)
                 && state.worker(other.worker_id).is_some_and(suits)
@@ -229,7 +239,7 @@ pub fn has_better_transfer(world: &World, at: MasterAt, transfer: Transfer) -> b
     };
     let may_take = |worker: &&Worker| match transfer.cargo {
         Cargo::Block(_) => !holders.contains(&worker.id),
-        Cargo::Segments(job) => state.job(job).is_some_and(|job| worker.can_work_for(job)),
+        Cargo::Segments(job) => state.job(job).is_some_and(|job| could_run(worker, job)),
     };
     // Until a process has learnt its epoch, it sends the leader no heartbeat.
     let has_session = |worker: WorkerId| {
@@ -299,7 +309,7 @@ pub fn check_locations(
             && is_known_unreadable(world, state, holder)
     });
     if let (Some(location), Some(known)) = (broken, state.job(job))
-        && sound_workers(world, state).any(|worker| worker.can_work_for(known))
+        && sound_workers(world, state).any(|worker| could_run(worker, known))
     {
         let detail = format!("{job} still counts on {location:?}");
         report(world, "segments on broken worker", detail);
@@ -309,7 +319,8 @@ pub fn check_locations(
 /// Checks that no worker is marked without a fault. A broken link may be blamed on either end.
 pub fn check_mark(world: &mut World, worker: WorkerId) {
     let is_possible = machine(world, worker).is_none_or(|machine| machine.was_broken)
-        || world.env.evidence.count(Fact::WorkerCutOff) > 0;
+        || world.env.evidence.count(Fact::WorkerCutOff) > 0
+        || world.env.evidence.count(Fact::LinkNarrowed) > 0;
     if !is_possible {
         report(world, "false alarm", format!("{worker} has had no fault"));
     }
@@ -326,7 +337,7 @@ pub fn check_grants(world: &mut World, at: MasterAt, liveness: &LivenessView, gr
         };
         let has_better = sound_workers(world, state).any(|other| {
             let is_free_of_limits = machine(world, other.id).is_some_and(|other| !other.had_limit);
-            other.can_work_for(job) && liveness.get(other).is_some() && is_free_of_limits
+            could_run(other, job) && liveness.get(other).is_some() && is_free_of_limits
         });
         // A reduce that only fetches holds no slot, and a plan has a slot of its own.
         let maps = grants
@@ -343,6 +354,30 @@ pub fn check_grants(world: &mut World, at: MasterAt, liveness: &LivenessView, gr
     }
 }
 
+/// Checks that a worker on trial gets no stalled task while it has a map.
+pub fn check_rescues(world: &mut World, at: MasterAt, backups: &[Grant]) {
+    let state = &world.masters[at].state;
+    let is_trusted = |worker: &Worker| {
+        is_live(state, worker)
+            && status(state, worker.id).is_none()
+            && machine(world, worker.id).is_some_and(|machine| !machine.had_limit)
+    };
+    let is_too_much = |backup: &&Grant| {
+        let worker = backup.worker.worker;
+        let mut held = state
+            .worker(worker)
+            .into_iter()
+            .flat_map(|worker| &worker.running);
+        status(state, worker) == Some(HealthStatus::OnTrial)
+            && held.any(|attempt| attempt.task.kind == TaskKind::Map)
+            && state.workers().any(is_trusted)
+    };
+    if let Some(backup) = backups.iter().find(is_too_much) {
+        let detail = format!("{backup:?} is a second task of a worker on trial");
+        report(world, "trial promise", detail);
+    }
+}
+
 /// Notes whether a plan could have a second opinion from a worker that has the mount.
 pub fn note_witnesses(world: &mut World, at: MasterAt, planner: WorkerId, delivery: &Delivery) {
     let state = &world.masters[at].state;
@@ -354,7 +389,7 @@ pub fn note_witnesses(world: &mut World, at: MasterAt, planner: WorkerId, delive
         let has_witness = state.workers().any(|other| {
             other.id != planner
                 && other.is_registered()
-                && other.can_work_for(job)
+                && could_run(other, job)
                 && machine(world, other.id).is_some_and(|machine| !machine.has_missed_mount)
         });
         if attempt.task.kind == TaskKind::Plan {

@@ -17,11 +17,11 @@ use crate::leader::pipeline::{self, Pipeline};
 use crate::master::Master;
 use crate::oracle::{Disks, Oracle, Violation};
 use crate::raft::Raft;
-use crate::recipe::Recipe;
+use crate::recipe::{Feature, Recipe};
 use crate::strikes::Strikes;
 use crate::truth::{self, Waits};
 use crate::upload::Upload;
-use crate::worker::{Machine, Outside};
+use crate::worker::{Machine, Outside, Size, is_too_large};
 
 /// Number of masters.
 const MASTERS: usize = 3;
@@ -32,6 +32,9 @@ const FAULTS_MS: std::ops::RangeInclusive<u64> = 20_000..=40_000;
 /// covers the longest time that a job may wait for blocks on a machine that comes back
 /// without them, for a store, and for the trial of a worker that has had relapses.
 const HEALING_MS: u64 = 220_000 + RETURN_WAIT_MS;
+/// Links that lose large messages add this. The deadline for those is not sped up, so each trial of
+/// such a worker holds a task for half a minute.
+const NARROW_LINKS_MS: u64 = 600_000;
 /// How long after the last job's end workers may still hold attempts.
 const SETTLING_MS: u64 = 8_000;
 /// Time between two comparisons of the disks with the directory.
@@ -128,7 +131,12 @@ impl World {
             ended_at_ms: None,
             looks_at_ms: 0,
         };
-        for _ in 0..world.env.dice.within(2..=4) {
+        let machines = if world.recipe.has(Feature::OneMachine) {
+            1
+        } else {
+            world.env.dice.within(2..=4)
+        };
+        for _ in 0..machines {
             world.add_machine();
         }
         let faults_ms = world.env.dice.within(FAULTS_MS);
@@ -158,7 +166,9 @@ impl World {
     pub fn add_machine(&mut self) {
         let slots = u32::try_from(self.env.dice.within(1..=2)).unwrap_or(1);
         let at = self.machines.len();
-        self.machines.push(Machine::new(at, slots));
+        let is_small = self.recipe.has(Feature::Sizes) && self.env.dice.chance(600);
+        let size = if is_small { Size::Small } else { Size::Large };
+        self.machines.push(Machine::new(at, slots, size));
         self.start_machine(at);
     }
 
@@ -248,6 +258,11 @@ impl World {
             self.env.after(wait_ms, Event::Message(Box::new(message)));
             return;
         }
+        if is_too_large(self, &message) {
+            self.env.note(Fact::LargeMessageLost);
+            self.env.say(|| format!("too large: {message:?}"));
+            return;
+        }
         self.env.say(|| format!("{message:?}"));
         match message {
             Message::Request {
@@ -307,7 +322,10 @@ impl World {
         if self.faulty {
             return false;
         }
-        if self.env.now_ms > self.healed_at_ms + HEALING_MS {
+        let mut machines = self.machines.iter();
+        let has_narrow_link = machines.any(|machine| machine.faults.narrow_link.is_some());
+        let healing_ms = HEALING_MS + u64::from(has_narrow_link) * NARROW_LINKS_MS;
+        if self.env.now_ms > self.healed_at_ms + healing_ms {
             let waiting = self.oracle.unfinished();
             let settled = self.submissions.iter().all(Submission::is_settled);
             let data = self.oracle.data_problem(&self.disks());

@@ -23,6 +23,7 @@ vivat_testkit::facts! {
     WorkerDiskHungForGood,
     WorkerCut,
     WorkerCutFromWorkers,
+    LargeWriteLost,
     WorkerWokeLate,
     AllWorkersCrashed,
     MasterCut,

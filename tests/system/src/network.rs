@@ -2,14 +2,20 @@
 
 use std::fmt;
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use futures_util::stream;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net::{TcpListener, TcpStream};
 use vivat_ground::{Connecting, Listener, Network, Stream, Transport};
 
 use crate::evidence::Fact;
 use crate::town::Town;
+
+/// The largest write that a narrow link passes. Heartbeats and registrations are smaller.
+const NARROW_BYTES_MAX: usize = 3_000;
 
 /// Makes the connections of one host.
 struct Host {
@@ -46,8 +52,79 @@ impl Network for Host {
             if made.is_err() {
                 town.note(Fact::ConnectionRefused);
             }
-            Ok(Box::new(made?) as Box<dyn Stream>)
+            let connection = Connection {
+                stream: made?,
+                town,
+                from,
+                to,
+                has_lost_write: false,
+                has_lost_read: false,
+            };
+            Ok(Box::new(connection) as Box<dyn Stream>)
         })
+    }
+}
+
+/// The caller's end of a connection. Once a narrow link has lost a large piece, nothing after it
+/// arrives in that direction, as in TCP.
+struct Connection {
+    stream: TcpStream,
+    town: Town,
+    from: String,
+    to: String,
+    has_lost_write: bool,
+    has_lost_read: bool,
+}
+
+impl Connection {
+    fn loses(&self, bytes: usize, from: &str, to: &str) -> bool {
+        let is_lost = bytes > NARROW_BYTES_MAX && self.town.is_narrow(from, to);
+        if is_lost {
+            self.town.note(Fact::LargeWriteLost);
+        }
+        is_lost
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.has_lost_read {
+            return Poll::Pending;
+        }
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        if self.loses(buffer.filled().len() - before, &self.to, &self.from) {
+            self.has_lost_read = true;
+            buffer.set_filled(before);
+            return Poll::Pending;
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if self.has_lost_write || self.loses(bytes.len(), &self.from, &self.to) {
+            self.has_lost_write = true;
+            return Poll::Ready(Ok(bytes.len()));
+        }
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
 

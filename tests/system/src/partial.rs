@@ -1,9 +1,11 @@
 //! Breaks one worker by halves, in the seeds that have no other faults.
 //!
-//! The worker reaches the masters. But it reaches no other worker, or its disk hangs. In half of
-//! these runs it also wakes up late: its packets to the masters wait for longer than its lease, and
-//! then arrive. The fault lasts until the leader has named it and all jobs have ended.
+//! The worker reaches the masters. But it reaches no other worker, its links lose large messages in
+//! one direction, or its disk hangs. In half of these runs it also wakes up late: its packets to
+//! the masters wait for longer than its lease, and then arrive. The fault lasts until the leader
+//! has named it and all jobs have ended.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use turmoil::Sim;
@@ -18,7 +20,7 @@ use crate::town::Town;
 
 /// The leader needs two workers that reach each other to blame a third.
 pub const WORKERS: u32 = WORKERS_MAX;
-/// Of this many seeds, one cuts a worker off and one makes its disk hang.
+/// Of this many seeds, one breaks the links of a worker and one makes its disk hang.
 const SEED_SHARE: u64 = 8;
 /// Time between two looks at the workers' health.
 const LOOK: Duration = Duration::from_millis(250);
@@ -26,6 +28,7 @@ const LOOK: Duration = Duration::from_millis(250);
 #[derive(Debug, Clone, Copy)]
 enum Action {
     CutOff,
+    NarrowLinks { is_inbound: bool },
     HangDisk,
     FallAsleep,
     WakeUp,
@@ -56,6 +59,10 @@ impl PartialFaults {
 
     fn lasting_fault(seed: u64) -> Option<(Action, HealthCause)> {
         match seed % SEED_SHARE {
+            1 if seed / SEED_SHARE % 4 >= 2 => {
+                let is_inbound = seed / SEED_SHARE % 8 >= 4;
+                Some((Action::NarrowLinks { is_inbound }, HealthCause::Unreachable))
+            }
             1 => Some((Action::CutOff, HealthCause::Unreachable)),
             5 => Some((Action::HangDisk, HealthCause::Disk)),
             _ => None,
@@ -108,6 +115,7 @@ impl PartialFaults {
         let name = worker_name(self.bad_worker);
         self.town.tell(format_args!("{name} is mended"));
         worker_disk(self.bad_worker).set_hanging(false);
+        self.town.set_narrow(BTreeSet::new());
         for other in self.other_workers() {
             self.links.mend(sim, &name, &other, Wrong::Forth);
             self.links.mend(sim, &name, &other, Wrong::Back);
@@ -124,6 +132,17 @@ impl PartialFaults {
                     self.links.break_link(sim, &name, &other, Wrong::Forth);
                     self.links.break_link(sim, &name, &other, Wrong::Back);
                 }
+            }
+            Action::NarrowLinks { is_inbound } => {
+                let others = (0..MASTERS).map(master_name).chain(self.other_workers());
+                let link = |other: String| {
+                    if is_inbound {
+                        (other, name.clone())
+                    } else {
+                        (name.clone(), other)
+                    }
+                };
+                self.town.set_narrow(others.map(link).collect());
             }
             Action::HangDisk => {
                 self.town.note(Fact::WorkerDiskHungForGood);

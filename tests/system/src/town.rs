@@ -46,6 +46,8 @@ struct Record {
     masters: BTreeMap<u32, Handle>,
     /// Pairs of hosts between which packets from the first to the second are lost.
     cut: BTreeSet<(String, String)>,
+    /// Pairs of hosts between which large writes from the first to the second are lost.
+    narrow: BTreeSet<(String, String)>,
     jobs: BTreeMap<u64, Submitted>,
     clocks_ms: BTreeMap<u32, i64>,
     /// A seat and the error of its clock. If it is set, it replaces `clocks_ms`.
@@ -72,6 +74,7 @@ impl Town {
             trace: String::new(),
             masters: BTreeMap::new(),
             cut: BTreeSet::new(),
+            narrow: BTreeSet::new(),
             jobs: BTreeMap::new(),
             clocks_ms: BTreeMap::new(),
             only_wrong_clock: None,
@@ -178,6 +181,17 @@ impl Town {
         let record = self.record();
         let cut = |from: &str, to: &str| record.cut.contains(&(from.to_owned(), to.to_owned()));
         cut(a, b) || cut(b, a)
+    }
+
+    /// Sets the links that lose large writes, each from its first host to its second.
+    pub fn set_narrow(&self, links: BTreeSet<(String, String)>) {
+        self.record().narrow = links;
+    }
+
+    /// Returns true if large writes from one host to the other are lost.
+    pub fn is_narrow(&self, from: &str, to: &str) -> bool {
+        let link = (from.to_owned(), to.to_owned());
+        self.record().narrow.contains(&link)
     }
 
     /// Records that a master is running.

@@ -11,7 +11,7 @@ use vivat_client::Backoff;
 use vivat_files::remote::{DownloadPiece, Downloads, ObjectStat, Peer};
 use vivat_proto::v1;
 use vivat_proto::v1::segment_service_client::SegmentServiceClient;
-use vivat_shared::details::{DownloadHolder, DownloadSource, DownloadTicket, JobOrigin};
+use vivat_shared::details::{DownloadHolder, DownloadSource, DownloadTicket};
 use vivat_shared::ids::TaskKind;
 
 use super::services::Services;
@@ -44,11 +44,10 @@ pub(super) fn downloads(services: &Services, grant: &Grant) -> Downloads {
         })
     };
     let peers = grant.details.all::<DownloadSource>().map(planner).collect();
-    let mut downloads = services.downloads.for_job(job, grant.retries);
-    if let Some(origin) = grant.details.get::<JobOrigin>() {
-        downloads = downloads.submitted_at(origin.submitted_at_ms);
-    }
-    downloads.with_peers(peers)
+    services
+        .downloads
+        .for_job(job, grant.retries)
+        .with_peers(peers)
 }
 
 /// Adds to the report of a plan that other workers can get its copies here.

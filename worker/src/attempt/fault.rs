@@ -15,6 +15,8 @@ pub(crate) enum Fault {
     Stopped,
     /// The attempt failed.
     Cause(FailureCause),
+    /// The attempt failed, because its slot has too little memory.
+    OutOfMemory(FailureCause),
     /// A segment of a reduce is damaged and must be fetched again.
     BadSegment { map: u32 },
     /// A task needs another plan, for this reason.
@@ -41,6 +43,7 @@ impl From<EngineError> for Fault {
         match error {
             EngineError::Cancelled => Self::Stopped,
             EngineError::WrongGuess { .. } => Self::Outdated(ReplanReason::WrongGuess),
+            EngineError::OutOfMemory(cause) => Self::OutOfMemory(cause),
             EngineError::Segment { map, source } => {
                 tracing::warn!(map, error = %source, "segment cannot be read");
                 Self::BadSegment { map }

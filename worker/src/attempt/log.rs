@@ -10,6 +10,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -56,6 +57,7 @@ pub(crate) struct KeptLog {
     rules: Arc<Rules>,
     allocation: Arc<Allocation>,
     pub(crate) secrets: MaskedSecrets,
+    has_lacked_memory: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -76,6 +78,11 @@ struct State {
 }
 
 impl KeptLog {
+    /// Returns true if a command has needed more memory than this worker allows.
+    pub(crate) fn has_lacked_memory(&self) -> bool {
+        self.has_lacked_memory.load(Ordering::Relaxed)
+    }
+
     /// Creates an empty log. Its files are created in the directory with the first write.
     fn new(
         attempt: AttemptId,
@@ -92,6 +99,7 @@ impl KeptLog {
             rules,
             allocation: Arc::default(),
             secrets: MaskedSecrets::default(),
+            has_lacked_memory: false.into(),
             state: Mutex::default(),
         }
     }
@@ -227,6 +235,10 @@ impl State {
 }
 
 impl Host for KeptLog {
+    fn note_memory_shortage(&self) {
+        self.has_lacked_memory.store(true, Ordering::Relaxed);
+    }
+
     fn attempt(&self) -> Option<AttemptId> {
         Some(self.attempt)
     }

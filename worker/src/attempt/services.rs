@@ -140,16 +140,6 @@ impl Services {
     pub(crate) fn forget_jobs(&self, jobs: &[JobId]) -> Vec<Arc<BuiltProgram>> {
         self.masks.forget(jobs);
         self.downloads.forget(jobs);
-        self.drop_caches(jobs)
-    }
-
-    /// Drops what is cached for any job and can be made again, when a registration has ended.
-    /// Masters that are restored from a backup may give its number to another job.
-    pub(crate) fn drop_all_caches(&self) -> Vec<Arc<BuiltProgram>> {
-        self.drop_caches(&[self.dir.jobs(), self.programs.jobs()].concat())
-    }
-
-    fn drop_caches(&self, jobs: &[JobId]) -> Vec<Arc<BuiltProgram>> {
         self.broadcasts.forget(jobs);
         self.block_lists.forget_ended(jobs);
         self.side_files.forget(jobs);

@@ -6,6 +6,7 @@
 //! stays in the bar.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -19,18 +20,32 @@ const WAITS_MAX: usize = 64;
 /// A wait is at an end of its attempt if it is this many times as long as the work beyond it.
 const END_RATIO: u32 = 4;
 
-/// The long calls of one attempt to the leader, in order.
+/// How the calls of one attempt to the leader have gone.
 #[derive(Debug, Default)]
-pub(crate) struct LeaderWaits(Mutex<Vec<Range<Instant>>>);
+pub(crate) struct LeaderWaits {
+    /// The long ones, in order.
+    long: Mutex<Vec<Range<Instant>>>,
+    has_failed: AtomicBool,
+}
 
 impl LeaderWaits {
+    /// Notes whether a call that is repeated without a limit has failed. Heartbeats tell that to
+    /// the leader, which ends the wait.
+    pub(crate) fn set_failed(&self, has_failed: bool) {
+        self.has_failed.store(has_failed, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+
     /// Awaits a call to the leader, and notes it if it takes long.
     pub(crate) async fn watch<T>(&self, call: impl Future<Output = T>) -> T {
         let began = Instant::now();
         let _waiting = activity::wait(Wait::Leader);
         let answer = call.await;
 
-        let mut waits = self.0.lock();
+        let mut waits = self.long.lock();
         // Several threads of an attempt may wait at once.
         let began = waits.last().map_or(began, |last| last.end.max(began));
         if began.elapsed() >= NOTICEABLE && waits.len() < WAITS_MAX {
@@ -41,7 +56,7 @@ impl LeaderWaits {
 
     /// Returns the times of an attempt that has waited so long for its slot.
     pub(super) fn run_time(&self, waited: Duration, in_slot: Range<Instant>) -> RunTime {
-        let (mut waits, mut ran) = (self.0.lock(), in_slot.clone());
+        let (mut waits, mut ran) = (self.long.lock(), in_slot.clone());
         while let Some(wait) = waits.pop_if(|wait| {
             let (before, after) = (wait.start - ran.start, ran.end - wait.end);
             let is_at_beginning = before < after.min(NOTICEABLE);
@@ -69,8 +84,11 @@ mod tests {
             start + Duration::from_millis(ms.start)..start + Duration::from_millis(ms.end)
         };
         let waits = [10..1_010, 2_000..3_000, 4_000..14_000, 14_010..24_010].map(span);
-        let time = LeaderWaits(Mutex::new(waits.into()))
-            .run_time(Duration::from_millis(5), span(0..24_020));
+        let waits = LeaderWaits {
+            long: Mutex::new(waits.into()),
+            ..LeaderWaits::default()
+        };
+        let time = waits.run_time(Duration::from_millis(5), span(0..24_020));
         assert_eq!(time, RunTime::from_ms(1_005, 3_020));
     }
 }

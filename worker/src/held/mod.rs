@@ -180,6 +180,27 @@ impl Held {
             .collect()
     }
 
+    /// Forgets those of these attempts that have finished, without reporting them.
+    pub(crate) fn drop_reports(&mut self, attempts: &[AttemptId]) {
+        let finished = self
+            .unreported
+            .iter()
+            .filter(|attempt| attempts.contains(attempt));
+        self.reported(&finished.copied().collect());
+    }
+
+    /// Returns the attempts whose last call to the leader has failed.
+    pub(crate) fn missing_leader(&self, has_report_failed: bool) -> Vec<AttemptId> {
+        let mut attempts = self.ids();
+        attempts.retain(|attempt| match self.entries.get(attempt) {
+            Some(entry) if !matches!(entry.phase, Phase::Finished(_)) => {
+                entry.grant.leader_waits.has_failed()
+            }
+            Some(_) | None => has_report_failed,
+        });
+        attempts
+    }
+
     /// Returns the log of the running attempt that is served under this block id.
     pub(crate) fn log_end(&self, block: BlockId) -> Option<Arc<LogEnd>> {
         let mut running = self.running().into_iter();

@@ -6,6 +6,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tokio::time::MissedTickBehavior;
@@ -81,10 +82,15 @@ impl Session {
 
     fn checks(&self) -> v1::WorkerChecks {
         let now = Instant::now();
+        let has_report_failed = self.has_report_failed.load(Ordering::Relaxed);
+        let missing_leader = self
+            .attempts
+            .read(|held| held.missing_leader(has_report_failed));
         v1::WorkerChecks {
             disk_problem: self.dir.disk_problem().unwrap_or_default(),
             threads_stuck: self.attempts.read(|held| held.threads_stuck(now)),
             peers: self.peers.results(tokio::time::Instant::now()),
+            missing_leader: missing_leader.into_iter().map(Into::into).collect(),
         }
     }
 
@@ -159,6 +165,10 @@ impl Session {
         if !kill.is_empty() {
             tracing::debug!(attempts = kill.len(), "told to stop attempts");
             self.attempts.change(|held| held.kill(&kill));
+            // A report that nobody needs may be the one that blocks all others.
+            if self.has_report_failed.load(Ordering::Relaxed) {
+                self.attempts.change(|held| held.drop_reports(&kill));
+            }
         }
         self.abandon(&attempts(answer.abandon), stillness);
         self.peers.replace(answer.peers);

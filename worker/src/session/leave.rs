@@ -9,22 +9,17 @@ use vivat_client::services::Tasks;
 use vivat_client::{ClientError, LeaderClient, Refusal};
 use vivat_proto::v1;
 use vivat_shared::ids::WorkerEpoch;
-use vivat_shared::logs::job_of_log_dataset;
 
-use crate::blocks::Blocks;
 use crate::leader::is_stale;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// A request names this many of the newest datasets.
-const DATASETS_NAMED_MAX: usize = 1_024;
 
 /// Returns when nothing is left on this worker, or after `within`. Attempts may run for half of
 /// that time. The other half is for handing over what the last of them wrote.
 pub(crate) async fn leave(
     leader: &LeaderClient,
     registered: &watch::Receiver<Option<WorkerEpoch>>,
-    blocks: &Blocks,
     within: Duration,
 ) {
     let began = Instant::now();
@@ -34,7 +29,7 @@ pub(crate) async fn leave(
             let worker = *registered.borrow();
             let attempts_time = (within / 2).saturating_sub(began.elapsed());
             if let Some(worker) = worker {
-                match ask_to_drain(leader, worker, blocks, attempts_time).await {
+                match ask_to_drain(leader, worker, attempts_time).await {
                     Ok(left) if left == v1::LeaveResponse::default() => return Ok(()),
                     Ok(left) => last = Some(left),
                     Err(error) if is_stale(&error) || error.refusal() == Refusal::Temporary => {}
@@ -64,26 +59,13 @@ pub(crate) async fn leave(
 pub(crate) async fn ask_to_drain(
     leader: &LeaderClient,
     worker: WorkerEpoch,
-    blocks: &Blocks,
     attempts_time: Duration,
 ) -> Result<v1::LeaveResponse, ClientError> {
     let request = v1::LeaveRequest {
         worker: Some(worker.into()),
         deadline_ms: u64::try_from(attempts_time.as_millis()).unwrap_or(u64::MAX),
-        datasets: newest_datasets(blocks),
     };
     leader
         .ask_within(CALL_TIMEOUT, CALL_TIMEOUT, Tasks::leave, &request)
         .await
-}
-
-/// Returns the newest datasets of which this worker has blocks. A new leader does not know where
-/// its predecessor has placed those of uploads.
-pub(crate) fn newest_datasets(blocks: &Blocks) -> Vec<u64> {
-    let newest = blocks.store().datasets(None, usize::MAX).into_iter().rev();
-    newest
-        .filter(|dataset| job_of_log_dataset(*dataset).is_none())
-        .take(DATASETS_NAMED_MAX)
-        .map(|dataset| dataset.0)
-        .collect()
 }

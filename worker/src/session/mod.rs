@@ -22,6 +22,7 @@ mod stillness;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -43,7 +44,7 @@ use crate::shared_attempts::SharedAttempts;
 use crate::shuffle::Shuffle;
 use crate::slots::Slots;
 
-pub(crate) use self::leave::{ask_to_drain, leave, newest_datasets};
+pub(crate) use self::leave::{ask_to_drain, leave};
 pub(crate) use self::peers::PeerChecks;
 pub(crate) use self::shut_out::ShutOut;
 
@@ -99,6 +100,8 @@ pub(crate) struct Session {
     pub(crate) limits: Limits,
     pub(crate) health: WorkerHealth,
     pub(crate) peers: PeerChecks,
+    /// True if the last call with reports has found no leader.
+    pub(crate) has_report_failed: AtomicBool,
     /// Time between two reports of all blocks.
     pub(crate) block_report_interval: Duration,
     pub(crate) introduction: Introduction,
@@ -129,9 +132,6 @@ impl Session {
                     let unreported = self.attempts.read(|held| held.reports(usize::MAX).len());
                     let worker = registration.worker;
                     self.attempts.change(crate::held::Held::forget_all);
-                    let programs = self.services.drop_all_caches();
-                    // A new registration must not wait for a disk.
-                    drop(self.dir.threads().run(move || drop(programs)));
                     // The epoch may have ended because the worker has left. An error means that
                     // the worker is being stopped.
                     let mut leaving = self.leaving.clone();
@@ -166,7 +166,7 @@ impl Session {
             Err(end) = self.report_blocks(registration) => end,
             Err(end) = self.report_lost_blocks(registration) => end,
             never = self.watch_leader() => match never {},
-            never = self.peers.run() => match never {},
+            never = self.peers.run(|| !self.attempts.read(crate::held::Held::is_empty)) => match never {},
         }
     }
 

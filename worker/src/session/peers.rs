@@ -1,11 +1,15 @@
 //! Calls the workers that the leader names, to find out whether this worker reaches them.
 //!
 //! Any answer counts, also a refusal. The leader decides who is at fault.
+//!
+//! A link with a wrong MTU passes only small packets, so the calls of a busy worker are large. An
+//! idle one saves that traffic, unless its last call has failed.
 
 use std::convert::Infallible;
 use std::error::Error;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -21,6 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 /// A test that speeds up the checks does not speed up the machine.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const PEERS_MAX: usize = 32;
+/// More than a jumbo frame holds.
+static PADDING: [u8; 10_000] = [0; _];
 
 /// The checks of other workers.
 #[derive(Debug)]
@@ -30,7 +36,7 @@ pub(crate) struct PeerChecks {
     peers: Mutex<Vec<Peer>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Peer {
     named: v1::WorkerAddress,
     state: PeerState,
@@ -73,26 +79,26 @@ impl PeerChecks {
     }
 
     /// Calls the workers again and again.
-    pub(super) async fn run(&self) -> Infallible {
+    pub(super) async fn run(&self, is_busy: impl Fn() -> bool) -> Infallible {
         let (interval, timeout) = (scaled(INTERVAL), scaled(TIMEOUT).max(TIMEOUT_MIN));
         loop {
             let began = Instant::now();
-            self.check_all(timeout).await;
+            self.check_all(timeout, is_busy()).await;
             tokio::time::sleep_until(began + interval).await;
         }
     }
 
-    async fn check_all(&self, timeout: Duration) {
-        let named: Vec<v1::WorkerAddress> = {
-            let peers = self.peers.lock();
-            peers.iter().map(|peer| peer.named.clone()).collect()
-        };
-        join_all(named.iter().map(|named| self.check(named, timeout))).await;
+    async fn check_all(&self, timeout: Duration, is_busy: bool) {
+        let peers = self.peers.lock().clone();
+        join_all(peers.iter().map(|peer| self.check(peer, timeout, is_busy))).await;
     }
 
-    async fn check(&self, named: &v1::WorkerAddress, timeout: Duration) {
+    async fn check(&self, peer: &Peer, timeout: Duration, is_busy: bool) {
         let began = Instant::now();
-        let has_answered = tokio::time::timeout(timeout, self.ping(&named.address)).await;
+        let named = &peer.named;
+        let is_large = is_busy || matches!(peer.state, PeerState::FailingSince(_));
+        let padding = Bytes::from_static(if is_large { &PADDING } else { &[] });
+        let has_answered = tokio::time::timeout(timeout, self.ping(&named.address, padding)).await;
         let has_answered = has_answered.unwrap_or(false);
         if !has_answered {
             tracing::debug!(address = named.address, "another worker does not answer");
@@ -110,12 +116,12 @@ impl PeerChecks {
     }
 
     /// Returns true if the other side has answered.
-    async fn ping(&self, address: &str) -> bool {
+    async fn ping(&self, address: &str, padding: Bytes) -> bool {
         let Some(channel) = self.channels.get(address) else {
             return false;
         };
         let mut client = SegmentServiceClient::new(channel);
-        match client.ping(v1::PingRequest {}).await {
+        match client.ping(v1::PingRequest { padding }).await {
             Ok(_) => true,
             // An error of the connection has a source. One that the other side has sent has none.
             Err(error) => error.source().is_none(),
@@ -167,10 +173,10 @@ mod tests {
         let checks = PeerChecks::new(&Transport::default());
         checks.replace(named.to_vec());
         assert_eq!(checks.results(Instant::now()), []);
-        checks.check_all(Duration::from_secs(60)).await;
+        checks.check_all(Duration::from_secs(60), true).await;
         let first_failure = checks.peers.lock()[1].state;
         checks.replace(named.to_vec());
-        checks.check_all(Duration::from_secs(60)).await;
+        checks.check_all(Duration::from_secs(60), true).await;
 
         let results = checks.results(Instant::now());
         assert!(results[0].failing_ms == 0 && results[1].failing_ms > 0);

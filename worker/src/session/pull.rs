@@ -12,6 +12,7 @@ use std::time::Duration;
 use vivat_client::ClientError;
 use vivat_client::services::Tasks;
 use vivat_proto::v1;
+use vivat_shared::limits::PULL_TIMEOUT_MS;
 
 use super::beat::attempts;
 use super::granted::{Granted, PullContext};
@@ -20,7 +21,7 @@ use crate::held::{Grant, Room};
 
 /// How long the leader may hold a pull while it has no work for it.
 const WAIT_MS: u32 = 10_000;
-const PULL_TIMEOUT: Duration = Duration::from_secs(15);
+const PULL_TIMEOUT: Duration = Duration::from_millis(PULL_TIMEOUT_MS);
 
 impl Session {
     pub(super) async fn pull(&self, registration: Registration) -> Result<Infallible, SessionEnd> {

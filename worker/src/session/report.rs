@@ -4,9 +4,11 @@
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use prost::Message;
+use vivat_client::ClientError;
 use vivat_client::services::Tasks;
 use vivat_failpoint::point;
 use vivat_proto::convert::outcome::run_to_wire;
@@ -60,6 +62,8 @@ impl Session {
             let answer = self
                 .call(CALL_TIMEOUT, CALL_TIMEOUT, Tasks::report_outcomes, &request)
                 .await;
+            let has_failed = matches!(answer, Err(ClientError::NoLeader { .. }));
+            self.has_report_failed.store(has_failed, Ordering::Relaxed);
             match answer {
                 // This failpoint simulates a lost answer.
                 Ok(_) if point("report-answered").is_err() => {}

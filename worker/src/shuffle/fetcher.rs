@@ -117,12 +117,8 @@ impl Fetcher {
         mut arriving: mpsc::UnboundedReceiver<(WorkerEpoch, Arrival)>,
     ) -> std::io::Result<Fetched> {
         let (updates, mut updated) = mpsc::channel(QUEUE_MAX);
-        let request = v1::WatchSegmentsRequest {
-            worker: Some(self.grant.worker.into()),
-            reducer: Some(self.grant.attempt.into()),
-        };
-        let follow = locations::follow(self.shuffle.leader.clone(), request, updates);
-        let _subscription = AbortOnDropHandle::new(tokio::spawn(follow));
+        let follow = locations::follow(self.shuffle.leader.clone(), self.grant.clone(), updates);
+        let subscription = AbortOnDropHandle::new(tokio::spawn(follow));
         while !self.gather.is_complete() {
             self.gather.wake(Instant::now());
             while let Some(batch) = self.next_batch() {
@@ -139,6 +135,10 @@ impl Fetcher {
                 () = sleep_until(wake), if wake.is_some() => {}
             }
         }
+        subscription.abort();
+        // The stream may break after its last useful message.
+        let _aborted = subscription.await;
+        self.grant.leader_waits.set_failed(false);
         Ok(self.gather.into_fetched())
     }
 

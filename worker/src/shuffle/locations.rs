@@ -2,6 +2,7 @@
 //! stream breaks. A new stream starts from the beginning, and locations that are known already
 //! change nothing.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -9,10 +10,10 @@ use tonic::Request;
 use vivat_client::{ClientError, LeaderClient};
 use vivat_proto::v1;
 
+use crate::held::Grant;
 use crate::leader::another_leader;
 
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
-const SEARCH_BUDGET: Duration = Duration::from_secs(30);
 /// Pause after a refusal. The attempt is no longer granted, and the order to stop it will arrive
 /// soon.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
@@ -22,12 +23,16 @@ const PAUSE_AFTER_END: Duration = Duration::from_millis(20);
 /// Passes on the leader's messages until the receiver is gone.
 pub(super) async fn follow(
     leader: LeaderClient,
-    request: v1::WatchSegmentsRequest,
+    grant: Arc<Grant>,
     updates: mpsc::Sender<v1::WatchSegmentsResponse>,
 ) {
+    let request = v1::WatchSegmentsRequest {
+        worker: Some(grant.worker.into()),
+        reducer: Some(grant.attempt.into()),
+    };
     loop {
         let subscribed = leader
-            .call(SEARCH_BUDGET, SUBSCRIBE_TIMEOUT, |channel| {
+            .call(SUBSCRIBE_TIMEOUT, SUBSCRIBE_TIMEOUT, |channel| {
                 let request = Request::new(request);
                 async move {
                     vivat_client::worker_service(channel)
@@ -46,6 +51,7 @@ pub(super) async fn follow(
                         message = stream.message() => message,
                         () = &mut another => break,
                     };
+                    grant.leader_waits.set_failed(message.is_err());
                     let Ok(Some(update)) = message else {
                         break;
                     };
@@ -55,7 +61,7 @@ pub(super) async fn follow(
                 }
                 tokio::time::sleep(PAUSE_AFTER_END).await;
             }
-            Err(ClientError::NoLeader { .. }) => {}
+            Err(ClientError::NoLeader { .. }) => grant.leader_waits.set_failed(true),
             Err(error @ (ClientError::Refused(_) | ClientError::BadAnswer { .. })) => {
                 tracing::debug!(error = %error, "locations refused");
                 tokio::time::sleep(PAUSE_AFTER_REFUSAL).await;

@@ -217,9 +217,10 @@ impl SegmentService for SegmentServer {
 
     async fn ping(
         &self,
-        _: Request<v1::PingRequest>,
+        request: Request<v1::PingRequest>,
     ) -> Result<Response<v1::PingResponse>, Status> {
-        Ok(Response::new(v1::PingResponse {}))
+        let padding = request.into_inner().padding;
+        Ok(Response::new(v1::PingResponse { padding }))
     }
 }
 

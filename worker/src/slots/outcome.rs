@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 use vivat_shared::attempt::{AttemptFailure, Outcome, Work};
 use vivat_shared::cause::{FailureCause, InputRange};
 use vivat_shared::compat;
-use vivat_shared::details::{DiscardedPlan, NoCommandBegun, WrongSetup};
+use vivat_shared::details::{
+    DiscardedPlan, GrantTerms, MemoryShortage, NoCommandBegun, StoresServed, WrongSetup,
+};
 use vivat_shared::ids::TaskKind;
 use vivat_shared::limits::OUTPUT_TAIL_BYTES_MAX;
 use vivat_shared::stage::ReplanReason;
@@ -42,6 +44,10 @@ impl Slots {
             Ok(Err(Fault::Cause(cause))) => {
                 failed(&grant, log.secrets.mask_cause(cause), String::new())
             }
+            Ok(Err(Fault::OutOfMemory(cause))) => {
+                grant.tell(&MemoryShortage::default());
+                failed(&grant, cause, String::new())
+            }
             Ok(Err(Fault::BadSegment { map })) => return self.fetch_again(started, map),
             Err(panic) => self.panicked(&grant, log.secrets.mask(&panic), slot.cell),
         };
@@ -51,6 +57,10 @@ impl Slots {
         if let Outcome::Failed(failure) = &outcome {
             // The next pull must say so if the disk is full, or it would bring the next failure.
             self.services.dir.check_full();
+            if log.has_lacked_memory() {
+                let is_of_command = true;
+                grant.tell(&MemoryShortage { is_of_command });
+            }
             if grant.has_side_effects() && !has_begun_a_command(&grant, &failure.cause) {
                 grant.tell(&NoCommandBegun {});
             }
@@ -125,6 +135,12 @@ fn tell_about_stores(grant: &Grant, outcome: &Outcome) {
     }
     if has_failed || grant.attempt.task.kind == TaskKind::Plan {
         grant.tell_answered_stores();
+    }
+    let terms: GrantTerms = grant.details.get().unwrap_or_default();
+    if terms.is_store_away && outcome.is_result() {
+        let answers = grant.requests.answered().into_iter();
+        let stores = answers.map(|answer| answer.store).collect();
+        grant.tell(&StoresServed { stores });
     }
 }
 

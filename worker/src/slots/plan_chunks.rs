@@ -20,7 +20,6 @@ use crate::held::Grant;
 use crate::leader::is_stale;
 
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
-const SEARCH_BUDGET: Duration = Duration::from_secs(30);
 
 /// Sends one chunk and waits until a leader has accepted it.
 pub(super) async fn send_chunk(
@@ -51,8 +50,10 @@ pub(super) async fn send_chunk(
         loop {
             let answer = services
                 .leader
-                .ask_within(SEARCH_BUDGET, CHUNK_TIMEOUT, Tasks::append_plan, &request)
+                .ask_within(CHUNK_TIMEOUT, CHUNK_TIMEOUT, Tasks::append_plan, &request)
                 .await;
+            let has_failed = matches!(answer, Err(ClientError::NoLeader { .. }));
+            grant.leader_waits.set_failed(has_failed);
             match answer {
                 Ok(_accepted) => return Ok(()),
                 Err(error) if is_stale(&error) => return Err(Fault::Stopped),

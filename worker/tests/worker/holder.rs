@@ -213,6 +213,6 @@ impl SegmentService for Service {
         &self,
         _request: Request<v1::PingRequest>,
     ) -> Result<Response<v1::PingResponse>, Status> {
-        Ok(Response::new(v1::PingResponse {}))
+        Ok(Response::new(v1::PingResponse::default()))
     }
 }

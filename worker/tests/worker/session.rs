@@ -140,32 +140,6 @@ async fn stale_epoch_ends_what_is_held_and_keeps_the_segments() {
     worker.shutdown().await;
 }
 
-/// Masters that are restored twice from one backup give the same number to two jobs.
-#[tokio::test]
-async fn job_of_a_new_registration_does_not_run_the_program_of_its_namesake() {
-    let (leader, temp) = (FakeLeader::start().await, with_text());
-    let text = temp.path().join("a.txt");
-    let mut spec = word_count(temp.path(), "a.txt", 1);
-    let (forgotten, namesake) = ("job-1.0.0.map-0.1", "job-1.0.0.map-1.1");
-    leader.grant(&spec, [map_of(forgotten, &text)]);
-    let worker = start(&leader, &temp.path().join("worker"));
-    leader.await_mapped(id(forgotten)).await;
-    leader.change(|state| state.stale_up_to = 1);
-    leader
-        .until("registered anew", |state| state.registrations.len() == 2)
-        .await;
-
-    spec.steps[0].program = "another-program".to_owned();
-    leader.grant(&spec, [map_of(namesake, &text)]);
-
-    let Outcome::Failed(failure) = leader.outcome(id(namesake)).await else {
-        panic!("it has counted words");
-    };
-    let program = "another-program".to_owned();
-    assert_eq!(failure.cause, FailureCause::ProgramNotFound { program });
-    worker.shutdown().await;
-}
-
 #[tokio::test]
 async fn killed_attempt_is_not_reported_and_frees_its_slot() {
     let (leader, temp) = (FakeLeader::start().await, with_text());

@@ -36,7 +36,7 @@ pub(super) fn has_key(table: &DeltaTable, log: &dyn DeltaLog) -> Result<bool, Fa
 
 /// Returns the transaction ids of the job and of its key. `commits` is the job's id so far.
 pub(super) fn own_transactions(table: &DeltaTable, commits: i64) -> Vec<(String, i64)> {
-    let mut transactions = vec![(table.application(), table.past.next_transaction(commits))];
+    let mut transactions = vec![(table.application(), commits + 1)];
     transactions.extend(table.key.iter().map(|key| (application(key), key.request)));
     transactions
 }

@@ -68,16 +68,9 @@ impl DeltaTable {
         let commits = commits.unwrap_or(0);
         let noted = self.first_plan().map_err(failed)?;
         let is_committed = match noted {
-            Some(noted) => self.past.has_committed_since(noted.commits, commits),
-            None => self.past.has_committed(commits),
+            Some(noted) => commits > noted.commits,
+            None => commits > 0 && self.past.may_have_run(),
         };
-        let is_committed = is_committed.ok_or_else(|| {
-            self.protected(
-                "another job with the same number has written it, because a backup was restored \
-                 twice; look with `describe history` whether this job has, too, and submit it \
-                 again if it has not",
-            )
-        })?;
         let is_repeated = !is_committed && has_key(self, log)?;
         let is_committed = is_committed || is_repeated;
 

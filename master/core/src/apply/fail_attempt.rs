@@ -1,5 +1,5 @@
 //! Decides what follows from a failed attempt: a wait for a store, a new plan, a second opinion,
-//! another attempt, or the end of the job.
+//! a larger worker, another attempt, or the end of the job.
 
 use vivat_shared::attempt::AttemptFailure;
 use vivat_shared::cause::{FailureCause, JobFailure};
@@ -12,15 +12,16 @@ use vivat_shared::stage::ReplanReason;
 use vivat_shared::timeline::AttemptEnd;
 
 use super::Context;
-use super::effects::{end_job, has_lost_input, input_of, release};
+use super::effects::{end_job, has_lost_input, input_of, plan_in_order, release};
 use super::finish_attempt::outdate;
 use super::full_disk::fills_disk_alone;
 use super::second_opinion::doubt_failure;
+use super::shortage::{early_queries, has_larger_worker, shortage};
 use crate::command::Event;
 use crate::level::Level;
 use crate::scheduler::{InputAvailability, input_availability, missing_holders};
 use crate::state::timeline::SpanEnd;
-use crate::state::{AttemptLoss, Job, JobEnd, State};
+use crate::state::{AttemptLoss, Job, JobEnd, Shortage, State, must_not_repeat};
 
 /// How a failure counts against its task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +34,8 @@ pub(super) enum Charge {
     Opinion,
     /// As a loss: the task only has to run elsewhere, or later. Losses are limited, too.
     Loss,
+    /// As a loss, too: the task has to run on a larger worker.
+    Lacked(Shortage),
 }
 
 /// Counts a failure, or plans again if the task needs the lost output of a stage. `given_up` is set
@@ -68,7 +71,26 @@ pub(super) fn take_failure(
         None if may_be_read(context.state, attempt.task, cause) => Charge::Loss,
         None => Charge::Usual,
     };
+    let lacked = final_shortage(context.state, attempt, worker.worker, cause, run);
+    let mut early = Vec::new();
+    let charge = match lacked {
+        Some(kind) if has_larger_worker(context.state, attempt.task, worker.worker, kind) => {
+            Charge::Lacked(kind)
+        }
+        Some(Shortage::Disk) => {
+            early = early_queries(context.state);
+            if early.is_empty() {
+                charge
+            } else {
+                Charge::Loss
+            }
+        }
+        Some(Shortage::SlotMemory | Shortage::CommandMemory) | None => charge,
+    };
     fail(context, attempt, worker, failure, charge);
+    for query in early {
+        plan_in_order(context, query);
+    }
 
     if !context.state.active.contains(&attempt.job())
         && let Some(reported) = context.state.reported_mut(attempt.job())
@@ -79,6 +101,29 @@ pub(super) fn take_failure(
         reported.failure.extend(given_up.cloned());
     }
     Ok(())
+}
+
+/// Returns what an attempt has lacked, if that would end its job although the task may run again.
+fn final_shortage(
+    state: &State,
+    attempt: AttemptId,
+    worker: WorkerId,
+    cause: &FailureCause,
+    run: &RunReport,
+) -> Option<Shortage> {
+    let kind = shortage(state, cause, &run.details)?;
+    let job = state.job(attempt.job())?;
+    let ends_job = cause.is_final()
+        || is_last_attempt(job, attempt.task)
+        || fills_disk_alone(state, attempt, worker, cause);
+    (ends_job && !must_not_repeat(job, attempt.task, run)).then_some(kind)
+}
+
+/// Returns true if one more failure uses up the attempts of a task.
+fn is_last_attempt(job: &Job, task: TaskId) -> bool {
+    let table = job.active().and_then(|active| active.table(task));
+    let earlier_failures = table.map_or(0, |table| table.failures(task.index));
+    earlier_failures.saturating_add(1) >= job.spec.attempts_max
 }
 
 /// Ends a failed attempt, and its job if the task gets no further one.
@@ -95,7 +140,7 @@ pub(super) fn fail(
                 || fills_disk_alone(context.state, attempt, worker.worker, &failure.cause)
         }
         Charge::Final => true,
-        Charge::Opinion | Charge::Loss => false,
+        Charge::Opinion | Charge::Loss | Charge::Lacked(_) => false,
     };
     let idle = release(context.state, attempt, worker, Some(SpanEnd::Failed));
     context.events.push(Event::AttemptFinished {
@@ -108,14 +153,11 @@ pub(super) fn fail(
     };
     job.counts.failed += 1;
 
-    let earlier_failures = job
-        .active()
-        .and_then(|active| active.table(attempt.task))
-        .map_or(0, |table| table.failures(attempt.task.index));
-    let is_last = earlier_failures.saturating_add(1) >= job.spec.attempts_max;
+    let is_last = is_last_attempt(job, attempt.task);
     let (loss, failures_max) = match charge {
         Charge::Usual | Charge::Final => (AttemptLoss::Failed, job.spec.attempts_max),
         Charge::Loss => (AttemptLoss::Moved, LOSSES_MAX),
+        Charge::Lacked(kind) => (AttemptLoss::Lacked(kind), LOSSES_MAX),
         // If the next worker agrees, the job fails "at once", and not "after 2 attempts".
         Charge::Opinion if failure.cause.is_final() || is_last => (AttemptLoss::Moved, LOSSES_MAX),
         Charge::Opinion => (AttemptLoss::Failed, job.spec.attempts_max),

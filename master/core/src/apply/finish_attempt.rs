@@ -20,6 +20,7 @@ use super::effects::{
     keep_log, known_reason, lose_segments, may_plan_maps_again, note_run, plan_again,
     plan_maps_again, release, reset_reduces, supersedes,
 };
+use super::effects::{has_run_early, plan_in_order};
 use super::fail_attempt::{Charge, fail, tail, take_failure};
 use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
 use super::finish_close::{CloseResult, check_blocks, finish_close};
@@ -27,12 +28,13 @@ use super::finish_notice::finish_notice;
 use super::finish_plan::{Seal, finish_plan, finish_stages};
 use super::judge_segment::is_asked_to_move;
 use super::second_opinion::doubt_absences;
+use super::shortage::prefers_larger_worker;
 use super::skipped_records::note_skipped;
 use super::store_outage::{OutageResponse, note_outage};
 use crate::command::{Event, Rejection, Reply};
 use crate::level::Level;
 use crate::state::timeline::SpanEnd;
-use crate::state::{Active, AttemptLoss, Job, JobEnd, State};
+use crate::state::{Active, AttemptLoss, Job, JobEnd, Shortage, State};
 
 pub(super) fn apply(
     context: &mut Context<'_>,
@@ -377,7 +379,7 @@ pub(super) fn outdate(
     } else {
         SpanEnd::killed(known.kill_reason())
     };
-    give_up(context, attempt, worker, Some(end));
+    let idle = give_up(context, attempt, worker, Some(end));
     if let Some(job) = context.state.job_mut(attempt.job()) {
         if end.is_killed() {
             job.counts.killed += 1;
@@ -385,8 +387,26 @@ pub(super) fn outdate(
             job.counts.failed += 1;
         }
     }
+    let job = context.state.job(attempt.job());
     if is_of_maps {
         plan_maps_again(context, attempt.job());
+    } else if known == ReplanReason::OutOfMemory
+        && prefers_larger_worker(context.state, attempt.task, worker.worker)
+    {
+        let lacked = Lost {
+            attempt,
+            worker,
+            loss: Some(AttemptLoss::Lacked(Shortage::SlotMemory)),
+        };
+        if !charge_loss(context, lacked) && idle {
+            let task = attempt.task;
+            context.events.push(Event::TaskIdle { task });
+        }
+    } else if known == ReplanReason::DiskFull
+        && context.state.level >= Level::V0_8
+        && job.is_some_and(has_run_early)
+    {
+        plan_in_order(context, attempt.job());
     } else {
         plan_again(context, attempt.task.round, reason);
     }

@@ -36,6 +36,7 @@ mod move_segments;
 mod open_dataset;
 mod open_term;
 mod raise_level;
+mod recall_attempts;
 mod register_worker;
 mod remove_dataset;
 mod remove_forgotten;
@@ -51,6 +52,8 @@ mod second_opinion;
 mod set_health;
 mod set_limits;
 mod share;
+mod shortage;
+mod skip_ids;
 mod skipped_records;
 mod store_jobs;
 mod store_outage;
@@ -265,6 +268,11 @@ fn dispatch(context: &mut Context<'_>, command: &Command) -> Result<Reply, Rejec
             worker,
             with_blocks,
         } => remove_worker::apply(context, *worker, *with_blocks),
+        Command::RecallAttempts {
+            term,
+            worker,
+            attempts,
+        } => recall_attempts::apply(context, *term, *worker, attempts),
         Command::SetLimits(change) => set_limits::apply(context, change),
         Command::LeaveCluster(request) => leave_cluster::apply(context, *request),
         Command::Share(command) => share::apply(context, command),

@@ -3,6 +3,7 @@
 use super::{Context, schedules};
 use crate::command::{Rejection, Reply};
 use crate::level::Level;
+use crate::limits::NUMBERS_SKIPPED;
 
 pub(super) fn apply(context: &mut Context<'_>, term: u64, to: Level) -> Result<Reply, Rejection> {
     context.state.check_term(term)?;
@@ -19,6 +20,11 @@ pub(super) fn apply(context: &mut Context<'_>, term: u64, to: Level) -> Result<R
     }
     if before < Level::V0_7 && state.level >= Level::V0_7 {
         schedules::note_upgrade(state);
+    }
+    // An older release has given two restores of one backup the same job numbers.
+    let is_restored = state.last_epoch >= NUMBERS_SKIPPED;
+    if before < Level::V0_8 && state.level >= Level::V0_8 && is_restored {
+        state.last_job = state.last_job.max(state.now_ms);
     }
     Ok(Reply::Done)
 }

@@ -25,6 +25,10 @@ pub(super) fn apply(context: &mut Context<'_>, command: &SeatCommand) -> Result<
             begin_anew(context);
             Ok(Reply::Done)
         }
+        SeatCommand::SkipIds { time_ms } => {
+            super::skip_ids::apply(context.state, *time_ms);
+            Ok(Reply::Done)
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 //! Such an attempt counts as handed back. When the job has waited as long as it may, the next such
 //! failure ends it.
 
-use vivat_shared::details::{StoreAnswered, StoreGivenUp, StoreOutage};
+use vivat_shared::details::{StoreAnswered, StoreGivenUp, StoreOutage, StoresServed};
 use vivat_shared::ids::{AttemptId, TaskId, WorkerId};
 use vivat_shared::run_time::RunReport;
 use vivat_shared::task_settings::{OUTAGE_WAIT, has, outage_wait_ms};
@@ -95,16 +95,24 @@ fn is_run_that_waits(state: &State, job: &Job) -> bool {
             .is_some_and(|step| has(step, OUTAGE_WAIT))
 }
 
-/// Ends the wait, if this accepted attempt was granted as a try or after one. An older attempt may
-/// have been done with the store before the outage. A try that did not need the store also ends the
-/// wait, so `--outage-wait` starts again. Each such try completes a task, so they are finite.
-pub(super) fn end_store_wait(state: &mut State, attempt: AttemptId) {
+/// Ends the wait, if this accepted attempt was granted as a try or after one, and the store has
+/// served it. An older attempt may have been done with the store before the outage.
+pub(super) fn end_store_wait(state: &mut State, attempt: AttemptId, run: &RunReport) {
+    // A worker of release 0.7.0 does not tell which stores have served it.
+    let served = run.details.get::<StoresServed>();
+    let has_missed = |store: &String| {
+        state.level >= Level::V0_8
+            && served
+                .as_ref()
+                .is_some_and(|told| !told.stores.contains(store))
+    };
     let has_tried = |job: &Job| {
         let active = job.active()?;
-        let try_age_ms = active.store_wait.as_ref()?.try_age_ms?;
+        let wait = active.store_wait.as_ref()?;
+        let try_age_ms = wait.try_age_ms?;
         let table = active.table(attempt.task)?;
         let granted_ms = table.granted_at_ms(attempt.task.index, attempt.number)?;
-        Some(granted_ms >= job.since_submission_ms(try_age_ms))
+        Some(granted_ms >= job.since_submission_ms(try_age_ms) && !has_missed(&wait.store))
     };
     if state.job(attempt.job()).and_then(has_tried) == Some(true)
         && let Some(active) = state.active_mut(attempt.job())

@@ -23,6 +23,12 @@ pub enum SeatCommand {
     /// The first command after a backup was restored. What happened after the backup is lost:
     /// workers must register again, and ids that may have been used since are skipped.
     BeginAnew,
+    /// Follows [`Self::BeginAnew`], and also skips the ids that an earlier restore of the same
+    /// backup may have used.
+    SkipIds {
+        /// The time of the restore, in milliseconds since 1970.
+        time_ms: u64,
+    },
 }
 
 impl From<SeatCommand> for Command {

@@ -4,7 +4,8 @@
 //! leader collects its own evidence. Time is an argument, as the cluster's age in milliseconds.
 //!
 //! Load is no evidence. A worker becomes unhealthy only if its own disk check fails, if others
-//! cannot reach it, or if a task has stalled there and has run without a stall elsewhere.
+//! cannot reach it, if its tasks' messages do not get through, or if a task has stalled there and
+//! has run without a stall elsewhere.
 //!
 //! # Partial failures
 //!
@@ -20,6 +21,8 @@
 //! - A disk fails, or a worker is cut off. The worker's checks or its peers notice that, and this
 //!   module proposes `SetHealth`. The worker then gets no blocks, and only tasks that no other can
 //!   run.
+//! - A link loses large messages. The leader sees that a grant or a report is overdue
+//!   (`transit.rs`), marks the worker, and proposes `RecallAttempts`.
 //! - A store is away. The attempt reports a `StoreOutage`, and `apply/store_outage.rs` pauses the
 //!   job. One task tries again (`state/store_wait.rs`).
 //!
@@ -35,8 +38,9 @@
 mod links;
 mod readers;
 mod still;
+mod transit;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use vivat_shared::health::{
@@ -48,6 +52,8 @@ use self::links::Links;
 pub use self::links::peers;
 pub use self::readers::LastReaders;
 pub use self::still::StillAttempts;
+use self::transit::Transits;
+use crate::command::Command;
 use crate::level::Level;
 use crate::state::{State, Worker};
 
@@ -84,6 +90,10 @@ pub struct Checks {
     pub peers: Vec<(WorkerEpoch, u64)>,
     /// Its running attempts.
     pub attempts: Vec<(AttemptId, Stillness)>,
+    /// The attempts that are granted to it, and that it does not hold.
+    pub undelivered: Vec<AttemptId>,
+    /// The attempts whose last call to the leader has failed.
+    pub missing_leader: Vec<AttemptId>,
 }
 
 /// What the leader remembers about one epoch of a worker.
@@ -102,6 +112,7 @@ struct Seen {
     /// How often it had been shortly before that.
     relapses: u32,
     trial: Option<Trial>,
+    transits: Transits,
 }
 
 /// The last stall that was proven against a worker.
@@ -202,6 +213,7 @@ impl Watch {
             excluded_ms: None,
             relapses: 0,
             trial: None,
+            transits: Transits::default(),
         };
         let seen = self.workers.entry(worker.worker).or_insert_with(first);
         if seen.epoch != worker.epoch {
@@ -226,6 +238,7 @@ impl Watch {
                 self.stalls.retain(|other, _| other.task != attempt.task);
             }
         }
+        seen.transits.update(&checks, age_ms);
         seen.checks = checks;
     }
 
@@ -307,6 +320,39 @@ impl Watch {
             }
         }
         changes
+    }
+
+    /// Returns the commands for those of the `wanted` recalls that are safe by now. The grants of
+    /// the others are [withheld](Self::withheld) until then.
+    pub fn recall(
+        &mut self,
+        state: &State,
+        wanted: &BTreeMap<WorkerEpoch, Vec<AttemptId>>,
+        term: u64,
+        age_ms: u64,
+    ) -> Vec<Command> {
+        let mut commands = Vec::new();
+        for (&worker, seen) in &mut self.workers {
+            let epoch = seen.epoch;
+            let worker = WorkerEpoch { worker, epoch };
+            let wanted = wanted.get(&worker).map_or(&[][..], Vec::as_slice);
+            let attempts = seen.transits.recall(state, wanted, age_ms);
+            if !attempts.is_empty() {
+                commands.push(Command::RecallAttempts {
+                    term,
+                    worker,
+                    attempts,
+                });
+            }
+        }
+        commands
+    }
+
+    /// Returns the attempts that the leader must not deliver, because it is about to recall them.
+    #[must_use]
+    pub fn withheld(&self) -> BTreeSet<AttemptId> {
+        let workers = self.workers.values();
+        workers.flat_map(|seen| seen.transits.withheld()).collect()
     }
 
     fn seen_mut(&mut self, worker: WorkerEpoch) -> Option<&mut Seen> {
@@ -396,7 +442,8 @@ impl Judgement<'_> {
                 reason: problem.clone(),
             });
         }
-        if let Some(reason) = self.links.isolation(worker) {
+        let link_problem = || self.find_overdue_message(worker, seen);
+        if let Some(reason) = self.links.isolation(worker).or_else(link_problem) {
             let cause = HealthCause::Unreachable;
             return Some(Finding { cause, reason });
         }
@@ -404,6 +451,18 @@ impl Judgement<'_> {
             cause: HealthCause::Stalled,
             reason: stall.reason.clone(),
         })
+    }
+
+    /// Returns the reason, if a grant or a call of one of a worker's attempts is overdue.
+    fn find_overdue_message(&self, worker: WorkerId, seen: &Seen) -> Option<String> {
+        let granted = &self.state.worker(worker)?.running;
+        let mut overdue = seen.transits.overdue();
+        let (attempt, stillness) = overdue.find(|(attempt, _)| granted.contains(attempt))?;
+        let time = describe_ms(stillness.still_ms);
+        Some(format!(
+            "its heartbeats reach the leader, but a message about {attempt} has not got through \
+             for {time}"
+        ))
     }
 
     /// Returns the record for evidence that somebody should see, but that excludes nobody.

@@ -1,4 +1,4 @@
-//! The running attempts that make no progress, as their workers have last reported them.
+//! The attempts that make no progress, as of their workers' last heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +18,7 @@ pub struct StillAttempts {
     jobs: BTreeMap<JobId, BTreeMap<AttemptId, (WorkerEpoch, Stillness)>>,
     stalling: BTreeSet<WorkerId>,
     blocked: BTreeSet<WorkerId>,
+    slow_links: BTreeSet<WorkerId>,
 }
 
 impl StillAttempts {
@@ -28,7 +29,12 @@ impl StillAttempts {
         };
         for (&worker, seen) in workers {
             let epoch = seen.epoch;
-            for &(attempt, stillness) in &seen.checks.attempts {
+            if seen.transits.has_waited(STILL_AFTER_MS) {
+                still.slow_links.insert(worker);
+            }
+            // An attempt may be in both lists. Then its link is the cause.
+            let running = seen.checks.attempts.iter().copied();
+            for (attempt, stillness) in running.chain(seen.transits.overdue()) {
                 if stillness.still_ms >= STILL_AFTER_MS / speed {
                     let of_job = still.jobs.entry(attempt.job()).or_default();
                     of_job.insert(attempt, (WorkerEpoch { worker, epoch }, stillness));
@@ -37,7 +43,7 @@ impl StillAttempts {
         }
         still.stalling = still
             .stalled()
-            .filter(|(_, _, stillness)| stillness.waits_for.is_none())
+            .filter(|(_, _, stillness)| stillness.blames_worker())
             .map(|(_, worker, _)| worker.worker)
             .collect();
         let makes_progress =
@@ -55,9 +61,14 @@ impl StillAttempts {
         self.blocked.contains(&worker)
     }
 
-    /// Returns true if a worker has a stalled attempt that waits for nothing.
+    /// Returns true if a worker is to blame for a stalled attempt.
     pub(crate) fn has_stall(&self, worker: WorkerId) -> bool {
         self.stalling.contains(&worker)
+    }
+
+    /// Returns true if a message to or from a worker has been on its way for a few seconds.
+    pub(crate) fn has_slow_link(&self, worker: WorkerId) -> bool {
+        self.slow_links.contains(&worker)
     }
 
     /// Returns true if no attempt is still.
@@ -76,6 +87,12 @@ impl StillAttempts {
     pub(crate) fn has_silent_command(&self, attempt: AttemptId) -> bool {
         self.get(attempt)
             .is_some_and(|stillness| stillness.waits_for == Some(Wait::Command))
+    }
+
+    /// Returns true if a message about an attempt has missed its deadline.
+    pub(crate) fn is_in_transit(&self, attempt: AttemptId) -> bool {
+        self.get(attempt)
+            .is_some_and(|stillness| stillness.waits_for == Some(Wait::Link))
     }
 
     /// Returns how long an attempt may be still before it has stalled.

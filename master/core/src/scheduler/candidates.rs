@@ -15,8 +15,9 @@ use vivat_shared::resources::Resources;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::capacity::{Capacities, Rank, TaskRequest};
+use super::large_workers::large_enough;
 use super::permission::{self, has_resources};
-use super::second_opinion::{Question, asks_for_no_tasks, has_overdue_opinion};
+use super::second_opinion::{asks_for_no_tasks, best_witnesses, has_overdue_opinion};
 use crate::limits::QUICK_MOVES;
 use crate::state::{Active, Lane, Worker};
 
@@ -123,17 +124,22 @@ impl Candidates {
         capacities: &Capacities<'_>,
         want: &TaskRequest<'_>,
     ) -> Option<usize> {
-        let question = Question::new(capacities.state, capacities.liveness, want.job, want.task);
-        if let Some(question) = question {
-            let drawbacks = |at: usize| question.drawbacks(capacities.worker(at));
-            let least = self.eligible.iter().map(|&at| drawbacks(at)).min()?;
-            let mut best = self.eligible.clone();
-            best.retain(|&at| drawbacks(at) == least && capacities.has_place(at, want));
-            return by_policy(capacities, want, &best);
+        let (state, liveness) = (capacities.state, capacities.liveness);
+        let eligible = self.eligible.iter().map(|&at| capacities.worker(at));
+        let doubted = self.doubted.iter().map(|&at| capacities.worker(at));
+        let all = eligible.clone().chain(doubted);
+        let awaited = large_enough(state, liveness, want.job, want.task, all)
+            .or_else(|| best_witnesses(state, liveness, want.job, want.task, eligible));
+        if let Some(awaited) = awaited {
+            let awaited: BTreeSet<WorkerId> = awaited.iter().map(|worker| worker.id).collect();
+            let is_awaited = |at: usize| awaited.contains(&capacities.worker(at).id);
+            let fits: Vec<usize> = (0..capacities.len())
+                .filter(|&at| is_awaited(at) && capacities.has_place(at, want))
+                .collect();
+            return by_policy(capacities, want, &fits);
         }
 
         let is_avoided = |at: usize| want.avoided.contains(&capacities.worker(at).id);
-        let (state, liveness) = (capacities.state, capacities.liveness);
         let has_stall = |at| liveness.still.has_stall(capacities.worker(at).id);
         // A task waits neither for the hours of another worker, nor behind its stalled attempts.
         let is_spare = |at| {
@@ -174,6 +180,11 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     let seeing = (0..capacities.len()).filter(|&at| sees(capacities.worker(at)));
     let (mut permitting, refusing): (Vec<usize>, Vec<usize>) = seeing.partition(|&at| permits(at));
     narrow(&mut permitting, |at| !capacities.is_last_resort(at));
+    // Further grants would wait behind the lost message.
+    let still = &capacities.liveness.still;
+    narrow(&mut permitting, |at| {
+        !still.has_slow_link(capacities.worker(at).id)
+    });
     if !permitting.is_empty() {
         return permitting;
     }
@@ -237,7 +248,7 @@ fn tries(want: &TaskRequest<'_>, worker: &Worker) -> usize {
 }
 
 /// Keeps the workers that are good, unless none is.
-fn narrow(workers: &mut Vec<usize>, is_good: impl Fn(usize) -> bool) {
+pub(super) fn narrow<W: Copy>(workers: &mut Vec<W>, is_good: impl Fn(W) -> bool) {
     if workers.iter().any(|&at| is_good(at)) {
         workers.retain(|&at| is_good(at));
     }

@@ -81,9 +81,15 @@ impl Earlier {
     }
 }
 
-/// Returns how many tasks a worker on trial may get now: one at a time, if others take the rest.
-fn trial_tasks_left(state: &State, reliance: Reliance<'_>, worker: &Worker) -> u32 {
-    if reliance.runners(Occasion::Extra).next().is_none() {
+/// Asks only the log: a worker pulls before a heartbeat tells that its hours have begun.
+fn is_on_trial(state: &State, worker: &Worker) -> bool {
+    state.reliance().would_run(worker, Occasion::Extra) == Err(Objection::OnTrial)
+}
+
+/// Returns how many tasks a worker may get now. One on trial gets one at a time, if others take the
+/// rest.
+pub(super) fn trial_tasks_left(state: &State, reliance: Reliance<'_>, worker: &Worker) -> u32 {
+    if !is_on_trial(state, worker) || reliance.runners(Occasion::Extra).next().is_none() {
         return u32::MAX;
     }
     // A reduce that only fetches may be waiting for a map that must run here.
@@ -120,19 +126,12 @@ impl<'a> Capacities<'a> {
                     .running
                     .iter()
                     .any(|attempt| attempt.task.kind == TaskKind::Plan);
-            // A worker asks for tasks before a heartbeat tells that its hours have begun.
-            let logged = state.reliance().would_run(worker, Occasion::Extra);
-            let is_on_trial = logged == Err(Objection::OnTrial);
-            let tasks_max = if is_on_trial {
-                trial_tasks_left(state, reliance, worker)
-            } else {
-                u32::MAX
-            };
+            let tasks_max = trial_tasks_left(state, reliance, worker);
             workers.push(WorkerCapacity {
                 worker,
                 want: seen.want.min(tasks_max),
                 is_last_resort: reliance.would_run(worker, Occasion::Later).is_err(),
-                is_on_trial,
+                is_on_trial: is_on_trial(state, worker),
                 control_free: seen.control_free && !is_planning && tasks_max > 0,
                 held: worker.held(),
                 like,

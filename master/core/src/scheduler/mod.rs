@@ -15,6 +15,7 @@ mod capacity;
 mod grant_run;
 mod input_availability;
 mod large_tasks;
+mod large_workers;
 mod last_turns;
 mod locality;
 mod next_control;
@@ -41,6 +42,7 @@ pub(crate) use input_availability::{
     InputAvailability, input_availability, missing_holders, retry_availability,
 };
 pub(crate) use large_tasks::awaits_several_slots;
+pub(crate) use large_workers::large_enough;
 pub use last_turns::LastTurns;
 pub(crate) use locality::holders;
 pub use next_control::{grant_ahead, next_control};
@@ -49,7 +51,7 @@ pub(crate) use permission::{has_resources, permits_for_job, settings_for};
 pub use permission::{permits, suits};
 pub(crate) use restoring::awaited_holder;
 pub use second_opinion::is_doubted;
-pub(crate) use second_opinion::{avoided, grant_terms};
+pub(crate) use second_opinion::{avoided, best_witnesses, grant_terms};
 pub use short_jobs::{ShortJob, SpareSlot, fill_spare_slots, short_job};
 pub(crate) use stalls::holding_up;
 pub use stalls::{Rescues, may_need_rescues, rescues};

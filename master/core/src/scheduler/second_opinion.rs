@@ -100,7 +100,7 @@ pub(crate) fn grant_terms(
 
 /// How little a worker's opinion is worth. The fields are in the order of their weight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Drawbacks {
+struct Drawbacks {
     /// The worker takes no work at this hour, or all its attempts stall and the wait is over.
     is_away: bool,
     /// The worker was asked already. If all were, the one that has seen most does the task.
@@ -139,8 +139,23 @@ pub(super) fn has_overdue_opinion(state: &State, active: &Active) -> bool {
     tasks.any(|task| is_overdue(state, active, task))
 }
 
+/// Returns those of the `workers` whose opinion is worth most. `None` if a task waits for none.
+pub(crate) fn best_witnesses<'w>(
+    state: &State,
+    liveness: &LivenessView,
+    job: &Job,
+    task: TaskId,
+    workers: impl Iterator<Item = &'w Worker>,
+) -> Option<Vec<&'w Worker>> {
+    let question = Question::new(state, liveness, job, task)?;
+    let mut best: Vec<&Worker> = workers.collect();
+    let least = best.iter().map(|worker| question.drawbacks(worker)).min()?;
+    best.retain(|worker| question.drawbacks(worker) == least);
+    Some(best)
+}
+
 /// A task that waits for a second opinion.
-pub(super) struct Question<'a> {
+struct Question<'a> {
     state: &'a State,
     liveness: &'a LivenessView,
     active: &'a Active,
@@ -152,7 +167,7 @@ pub(super) struct Question<'a> {
 
 impl<'a> Question<'a> {
     /// Returns `None` if the task has no open opinion, or has waited too long for the best worker.
-    pub(super) fn new(
+    fn new(
         state: &'a State,
         liveness: &'a LivenessView,
         job: &'a Job,
@@ -173,7 +188,7 @@ impl<'a> Question<'a> {
         })
     }
 
-    pub(super) fn drawbacks(&self, worker: &Worker) -> Drawbacks {
+    fn drawbacks(&self, worker: &Worker) -> Drawbacks {
         let opinions = &self.active.opinions;
         let mut asked = opinions
             .about(self.task)

@@ -5,7 +5,10 @@
 //! asked to abandon them, and does that only if they have not passed the point of no return.
 //!
 //! No worker with a stalled attempt gets another one's task. So if a shared mount hangs for
-//! everybody, the tasks stay where they are.
+//! everybody, the tasks stay where they are. But perhaps only one process has stopped. So a task
+//! that no other worker can take begins again on its own one, after waits that double.
+//!
+//! An attempt whose messages do not get through is recalled, because its worker cannot give it up.
 //!
 //! A task that stalls during a second opinion returns to the first worker after `OPINION_WAIT_MS`,
 //! if there is no third one. So does a task that waits for a worker whose attempts all stall. A
@@ -17,6 +20,7 @@ use vivat_shared::health::{Stillness, Wait};
 use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 
 use super::LivenessView;
+use super::capacity::trial_tasks_left;
 use super::permission::suits;
 use super::second_opinion::{avoided, awaits_opinion};
 use crate::command::Grant;
@@ -35,6 +39,8 @@ pub struct Rescues {
     pub backups: Vec<Grant>,
     /// The attempts that each worker should abandon.
     pub abandon: BTreeMap<WorkerEpoch, Vec<AttemptId>>,
+    /// The attempts to take from each worker, for [`crate::health::Watch::recall`].
+    pub recall: BTreeMap<WorkerEpoch, Vec<AttemptId>>,
 }
 
 /// Chooses backups, and attempts to abandon. A backup needs no free slot: on a busy cluster it
@@ -110,7 +116,12 @@ fn is_queued_behind_stall(
 
 /// Returns true if a stalled attempt may be given up, when its task was moved so often.
 fn is_due_to_move(liveness: &LivenessView, moves: usize, stillness: Stillness) -> bool {
-    let doublings = u32::try_from((moves + 1).saturating_sub(QUICK_MOVES)).unwrap_or(u32::MAX);
+    has_waited(liveness, (moves + 1).saturating_sub(QUICK_MOVES), stillness)
+}
+
+/// Returns true if an attempt may be given up, when the time of a stall is doubled so often.
+fn has_waited(liveness: &LivenessView, doublings: usize, stillness: Stillness) -> bool {
+    let doublings = u32::try_from(doublings).unwrap_or(u32::MAX);
     let stalled_after_ms = liveness.still.stalled_after_ms();
     let wait_ms = stalled_after_ms.saturating_mul(2_u64.saturating_pow(doublings));
     !stillness.is_past_recall && stillness.still_ms >= wait_ms
@@ -132,7 +143,7 @@ pub(crate) fn holding_up(state: &State, liveness: &LivenessView) -> BTreeSet<Wor
             let attempt = AttemptId { task, number };
             still.is_stalled(attempt) || is_queued_behind_stall(liveness, attempt, live.worker)
         };
-        if stillness.waits_for.is_none()
+        if stillness.blames_worker()
             && is_due_to_move(liveness, table.moves(task.index), stillness)
             && table.live(task.index).iter().all(stands_still)
         {
@@ -162,6 +173,7 @@ impl<'a> RescueRun<'a> {
         for &attempt in &worker.running {
             let is_stuck = !self.liveness.attempts.contains_key(&attempt)
                 || still.is_still(attempt)
+                || still.is_in_transit(attempt)
                 || (has_bad_disk && still.has_silent_command(attempt));
             let Some(job) = self.state.job(attempt.job()) else {
                 continue;
@@ -184,16 +196,65 @@ impl<'a> RescueRun<'a> {
     ) -> Option<()> {
         let task = attempt.task;
         let job = self.state.job(attempt.job())?;
+        // A notification has its own pauses and its own end.
+        if task.kind == TaskKind::Notify && stillness.waits_for == Some(Wait::Link) {
+            self.abandon(attempt, worker);
+        }
         let active = self.state.check_live(attempt, worker).ok()?;
         let table = active.table(task)?;
-        let may_back_up = may_back_up(&self.budget, job, task) && active.store_wait.is_none();
+        let may_back_up = may_have_backups(job, task)
+            && self.budget.backups_left(job, task.kind) > 0
+            && active.store_wait.is_none();
         match stillness.waits_for {
-            None => {}
+            None | Some(Wait::Link) => {}
             // Other silent commands are compared with their siblings, as stragglers.
             Some(Wait::Command) if may_back_up && table.len() == 1 => {}
-            Some(_) => return None,
+            Some(Wait::Command | Wait::Store | Wait::Worker | Wait::Leader) => return None,
         }
 
+        let other = self.best_other(job, task, worker.worker);
+        let may_move =
+            other.is_some() && is_due_to_move(self.liveness, table.moves(task.index), stillness);
+        let may_restart = other.is_none() && self.may_restart(job, attempt, worker, stillness);
+        let beside = table.beside(task.index, attempt.number);
+        if stillness.waits_for == Some(Wait::Link) {
+            if may_move || beside.is_some() {
+                self.abandon(attempt, worker);
+            }
+        } else if let Some(beside) = beside {
+            let number = beside.number;
+            let second = AttemptId { task, number };
+            let is_queued = is_queued_behind_stall(self.liveness, second, beside.worker);
+            let is_younger_stall = second < attempt && self.liveness.still.is_stalled(second);
+            if is_younger_stall && (may_move || may_restart) {
+                // If both have stalled, the younger one makes room for a third.
+                self.abandon(attempt, worker);
+            } else if is_queued && other.is_some() {
+                self.abandon(second, beside.worker);
+            } else if is_queued && may_restart {
+                self.abandon(attempt, worker);
+            }
+        } else if may_back_up
+            && table.lone_holder(task.index).is_some()
+            && let Some(target) =
+                other.or_else(|| self.own_worker(job, task, worker.worker, stillness))
+        {
+            self.budget.spend(job, task.kind);
+            self.rescues.backups.push(Grant {
+                task,
+                worker: target.current(),
+                backup: true,
+            });
+        } else if stillness.waits_for.is_none() && (may_move || may_restart) {
+            self.abandon(attempt, worker);
+        }
+        Some(())
+    }
+
+    /// Returns the worker that should take a task over from `holder`, if one can now.
+    fn best_other(&self, job: &'a Job, task: TaskId, holder: WorkerId) -> Option<&'a Worker> {
+        let active = job.active()?;
+        let table = active.table(task)?;
         // A worker on which the task has failed is better than none. One that lacks what the task
         // needs gets it only when the wait for a second opinion is over.
         let is_asked = awaits_opinion(self.state, active, task);
@@ -203,8 +264,8 @@ impl<'a> RescueRun<'a> {
                 && !self.liveness.still.has_stall(other.id)
                 && self.has_room(other, task)
         };
-        let others = self.others(job, task, worker.worker).filter(can_help);
-        let other = others.min_by_key(|other| {
+        let others = self.others(job, task, holder).filter(can_help);
+        others.min_by_key(|other| {
             let has_missed = active.opinions.given_by(task, other.id).is_some();
             // An opinion counts as a move, too.
             let moves = table
@@ -213,39 +274,37 @@ impl<'a> RescueRun<'a> {
             let stalls = moves.count().saturating_sub(usize::from(has_missed));
             let load = other.held() * 100 / other.info.slots.max(1);
             (stalls, has_missed, failed_on.contains(&other.id), load)
-        });
-        let may_move =
-            other.is_some() && is_due_to_move(self.liveness, table.moves(task.index), stillness);
+        })
+    }
 
-        if let Some(beside) = table.beside(task.index, attempt.number) {
-            // If both have stalled, the younger one makes room for a third. So does one that cannot
-            // begin.
-            let first = AttemptId {
-                task,
-                number: beside.number,
-            };
-            if may_move && first < attempt && self.liveness.still.is_stalled(first) {
-                self.abandon(attempt, worker);
-            } else if other.is_some() && is_queued_behind_stall(self.liveness, first, beside.worker)
-            {
-                self.abandon(first, beside.worker);
-            }
-        } else if !may_back_up {
-            if may_move {
-                self.abandon(attempt, worker);
-            }
-        } else if table.lone_holder(task.index).is_some() {
-            let target = other.or_else(|| self.own_worker(job, task, worker.worker, stillness));
-            if let Some(target) = target {
-                self.budget.spend(job, task.kind);
-                self.rescues.backups.push(Grant {
-                    task,
-                    worker: target.current(),
-                    backup: true,
-                });
-            }
-        }
-        Some(())
+    /// Returns true if a stalled attempt should make room for a new one on its own worker, because
+    /// no other worker is free of stalls.
+    fn may_restart(
+        &self,
+        job: &'a Job,
+        attempt: AttemptId,
+        worker: WorkerEpoch,
+        stillness: Stillness,
+    ) -> bool {
+        let task = attempt.task;
+        let Some(table) = job.active().and_then(|active| active.table(task)) else {
+            return false;
+        };
+        let others: Vec<&Worker> = self.others(job, task, worker.worker).collect();
+        // A second attempt needs time to begin, and other workers to recover.
+        let has_prospect = !others.is_empty() || table.live(task.index).len() > 1;
+        let moves = table.moved_from(task.index);
+        let restarts = moves.filter(|from| *from == worker.worker).count();
+        stillness.waits_for.is_none()
+            && may_have_backups(job, task)
+            && others
+                .iter()
+                .all(|other| self.liveness.still.has_stall(other.id))
+            && has_waited(
+                self.liveness,
+                restarts + usize::from(has_prospect),
+                stillness,
+            )
     }
 
     /// Returns the workers that could take a task over from `holder`.
@@ -278,30 +337,36 @@ impl<'a> RescueRun<'a> {
         (self.state.reliance().takes_work(own) && self.has_room(own, task)).then_some(own)
     }
 
-    /// Returns true if `apply` would let a worker hold this task. One run gives it one backup.
+    /// Returns true if a worker may hold this task, too. One run gives it one backup.
     fn has_room(&self, worker: &Worker, task: TaskId) -> bool {
         let mut backups = self.rescues.backups.iter();
         let is_in_control =
             |held: &AttemptId| held.task.kind.is_control() && held.task.kind != TaskKind::Plan;
         worker.held() < worker.reduces_held_max(self.state.level())
+            && trial_tasks_left(self.state, self.liveness.reliance(self.state), worker) > 0
             && !backups.any(|backup| backup.worker.worker == worker.id)
             && !(task.kind.is_control() && worker.running.iter().any(is_in_control))
     }
 
     fn abandon(&mut self, attempt: AttemptId, worker: WorkerEpoch) {
-        let attempts = self.rescues.abandon.entry(worker).or_default();
+        let is_in_transit = self.liveness.still.is_in_transit(attempt);
+        let orders = if is_in_transit && self.state.level() >= Level::V0_8 {
+            &mut self.rescues.recall
+        } else {
+            &mut self.rescues.abandon
+        };
+        let attempts = orders.entry(worker).or_default();
         if !attempts.contains(&attempt) {
             attempts.push(attempt);
         }
     }
 }
 
-fn may_back_up(budget: &GrantBudget<'_>, job: &Job, task: TaskId) -> bool {
+/// Returns true if two attempts of a task do no harm.
+fn may_have_backups(job: &Job, task: TaskId) -> bool {
     match task.kind {
         TaskKind::Plan | TaskKind::Close => true,
-        TaskKind::Map | TaskKind::Reduce => {
-            job.spec.speculation && budget.backups_left(job, task.kind) > 0
-        }
+        TaskKind::Map | TaskKind::Reduce => job.spec.speculation,
         TaskKind::Commit | TaskKind::Notify => false,
     }
 }

@@ -184,17 +184,22 @@ pub fn advance_for_put<C: Calendar>(
     advance
 }
 
-/// Returns the window of an earlier run of a schedule, or of one that it follows.
+/// Returns the window of an earlier run of a schedule, or of one that it follows. A schedule that
+/// runs one period at a time takes no window from another, because that may span several.
 #[must_use]
 pub fn recent_window(schedules: &Schedules, schedule: &Schedule, at_ms: u64) -> Option<Due> {
-    schedules.with_followed(schedule).find_map(|schedule| {
+    for schedule in schedules.with_followed(schedule) {
         let recent = schedule.windows.iter().find(|due| due.at_ms == at_ms);
         // A time that was forgotten and then dismissed has an empty window.
         let remembered = schedule.memory.outcomes.window(at_ms);
-        recent
+        let window = recent
             .copied()
-            .or(remembered.filter(|due| due.previous_ms < at_ms))
-    })
+            .or(remembered.filter(|due| due.previous_ms < at_ms));
+        if window.is_some() || coverage(schedule) == Coverage::OnePeriod {
+            return window;
+        }
+    }
+    None
 }
 
 /// Checks a run by hand that names no due time. Its window is part of the next scheduled one.

@@ -100,11 +100,6 @@ impl State {
         self.chain
     }
 
-    /// Gives new datasets numbers above this one. Only a restore calls it, before there is a log.
-    pub fn skip_datasets_up_to(&mut self, number: u64) {
-        self.directory.skip_up_to(number);
-    }
-
     /// Returns a hash of the whole state, to compare snapshots.
     #[must_use]
     pub fn whole_hash(&self) -> u64 {

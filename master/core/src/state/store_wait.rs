@@ -1,7 +1,7 @@
 //! The wait of a job for a store that is away.
 //!
 //! ```text
-//!   closed --pause is over--> one try --not failed for a while--> open --a task succeeds--> over
+//!   closed --pause is over--> one try --not failed for a while--> open --a task is served--> over
 //!     ^                          |                                  |
 //!     +------- fails again ------+----------------------------------+
 //! ```

@@ -20,6 +20,7 @@ use vivat_shared::view::TaskCounts;
 
 use super::column::ByteColumn;
 use super::idle::IdleSet;
+use super::sizes::Shortage;
 use super::times::Times;
 use crate::limits::BACKUP_NUMBER_MAX;
 
@@ -66,13 +67,15 @@ pub enum AttemptLoss {
     Lost,
     /// It could not read or fetch data that other workers can.
     Moved,
+    /// Its worker was too small, and there is a larger one.
+    Lacked(Shortage),
 }
 
 impl AttemptLoss {
     /// Returns true if the next attempt should run on another worker.
     fn blames_worker(self) -> bool {
         match self {
-            Self::Failed | Self::Crashed | Self::Moved => true,
+            Self::Failed | Self::Crashed | Self::Moved | Self::Lacked(_) => true,
             Self::Lost => false,
         }
     }
@@ -306,6 +309,17 @@ impl TaskTable {
             .map(|attempt| attempt.worker)
     }
 
+    /// Returns the workers that were too small for a task, with what it lacked there.
+    pub(super) fn shortages(&self, index: u32) -> impl Iterator<Item = (WorkerId, Shortage)> + '_ {
+        let lost = self.lost_attempts.get(&index).into_iter().flatten();
+        lost.filter_map(|attempt| match attempt.loss {
+            AttemptLoss::Lacked(kind) => Some((attempt.worker, kind)),
+            AttemptLoss::Failed | AttemptLoss::Crashed | AttemptLoss::Lost | AttemptLoss::Moved => {
+                None
+            }
+        })
+    }
+
     fn has(&self, index: u32, flag: u8) -> bool {
         self.status
             .get(index as usize)
@@ -506,7 +520,16 @@ impl TaskTable {
         match loss {
             AttemptLoss::Failed => bump(&mut self.failures, index),
             AttemptLoss::Crashed => bump(&mut self.crashes, index),
-            AttemptLoss::Lost | AttemptLoss::Moved => bump(&mut self.losses, index),
+            AttemptLoss::Lost | AttemptLoss::Moved | AttemptLoss::Lacked(_) => {
+                bump(&mut self.losses, index)
+            }
+        }
+    }
+
+    /// Lets each task skip so many attempt numbers. None may be running.
+    pub(crate) fn skip_numbers(&mut self, count: u16) {
+        for number in self.granted.iter_mut().chain([&mut self.from]) {
+            *number = number.saturating_add(count);
         }
     }
 

@@ -22,7 +22,7 @@ pub(super) fn has_stalled_task(job: &Job, active: &Active, liveness: &LivenessVi
     liveness
         .still
         .stalled_in(job.id)
-        .filter(|(_, _, stillness)| stillness.waits_for.is_none())
+        .filter(|(_, _, stillness)| stillness.blames_worker())
         .any(|(AttemptId { task, .. }, _, _)| {
             let live = active
                 .table(task)

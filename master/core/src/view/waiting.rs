@@ -12,9 +12,9 @@ use vivat_shared::view::WaitReason;
 use super::{faults, owner_limits};
 use crate::limits::RETURN_WAIT_MS;
 use crate::scheduler::{
-    InputAvailability, LivenessView, WorkerLiveness, avoided, awaited_holder, has_resources,
-    holders, input_availability, missing_holders, permits_for_job, retry_availability,
-    settings_for,
+    InputAvailability, LivenessView, WorkerLiveness, avoided, awaited_holder, best_witnesses,
+    has_resources, holders, input_availability, large_enough, missing_holders, permits_for_job,
+    retry_availability, settings_for,
 };
 use crate::state::running_limit::owner_slots_max;
 use crate::state::{Active, Job, Objection, Occasion, Phase, Reliance, State, Worker, turn_of};
@@ -114,6 +114,11 @@ fn explain_next(
             "of those on which it has not failed or crashed: {} (it has on {})",
             funnel.open.len(),
             avoided.join(", ")
+        ));
+    }
+    if let Some((kind, bytes)) = state.shortage_of(job, next) {
+        lines.push(format!(
+            "it needs a worker with more than {bytes} bytes {kind}"
         ));
     }
     lines.extend(funnel.hours());
@@ -311,7 +316,13 @@ fn unmet(
         |worker: &Worker| eligible(worker) && (!has_trusted || would_run(worker, Occasion::Later));
     let spare = accepting()
         .any(|worker| is_trusted(worker) && !is_avoided(worker) && !rests(reliance, worker));
-    let open = |worker: &Worker| is_trusted(worker) && !(spare && is_avoided(worker));
+    let trusted = || accepting().filter(|worker| is_trusted(worker));
+    let awaited = large_enough(state, liveness, job, next, trusted())
+        .or_else(|| best_witnesses(state, liveness, job, next, trusted()));
+    let open = |worker: &Worker| match &awaited {
+        Some(awaited) => awaited.iter().any(|other| other.id == worker.id),
+        None => is_trusted(worker) && !(spare && is_avoided(worker)),
+    };
     let has_room = |seen: &WorkerLiveness| {
         if next.kind.is_control() {
             seen.control_free

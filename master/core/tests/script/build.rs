@@ -21,7 +21,9 @@ use vivat_shared::logs::{AttemptLog, log_block};
 use vivat_shared::networks::NETWORKS_LABEL;
 use vivat_shared::notify::Notify;
 use vivat_shared::resources::RESOURCES_LABEL;
-use vivat_shared::settings::{COMMAND_NETWORK_LABEL, HOURS_LABEL};
+use vivat_shared::settings::{
+    COMMAND_MEMORY_LABEL, COMMAND_NETWORK_LABEL, DISK_LABEL, HOURS_LABEL, MEMORY_LABEL,
+};
 use vivat_shared::stage::{
     self, Merging, PlanBasis, PlanIdentity, StageInput, StageSpec, StagedPlan,
 };
@@ -254,6 +256,9 @@ pub fn info(uid: &str, options: &Options<'_>) -> WorkerInfo {
             ("files", OPEN_FILES_LABEL),
             ("features", FEATURES_LABEL),
             ("hours", HOURS_LABEL),
+            ("memory", MEMORY_LABEL),
+            ("command-memory", COMMAND_MEMORY_LABEL),
+            ("disk", DISK_LABEL),
             ("vivat", RELEASE_LABEL),
             ("urls", NETWORKS_LABEL),
             ("network", COMMAND_NETWORK_LABEL),

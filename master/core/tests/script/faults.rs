@@ -1,10 +1,12 @@
 //! The script lines about partial failures.
 //!
 //! - `beat WORKER [disk=PROBLEM] [worker-2=FAILING_MS] [ATTEMPT=MS[:WAIT][:past]]`: a heartbeat
-//! - `judge-health`: applies what the leader would propose
+//! - `beat` also takes `undelivered=ATTEMPT` and `unreported=ATTEMPT`
+//! - `judge-health`, `recall`: apply what the leader would propose
 //! - `rescues`, `demand`, `terms ATTEMPT`, `reason JOB`, `overruled JOB`: queries
 //!
-//! Reports take `absent=PLACE,...`, `away=certain|maybe`, `answered`, `unbegun` and `stalled`.
+//! Reports take `absent=PLACE,...`, `away=certain|maybe`, `answered`, `unbegun`, `stalled`,
+//! `served=STORE,...` and `short=slot|command`.
 //! With `downloaded=BYTES`, worker 1 has pinned a side file in the first run.
 
 use std::fmt::Write;
@@ -14,8 +16,8 @@ use vivat_core::command::{Command, Event};
 use vivat_core::health::{Checks, Watch};
 use vivat_core::view::slot_demand;
 use vivat_shared::details::{
-    Absence, DownloadHolder, GrantTerms, Inputs, NoCommandBegun, OverruledWorker, SideFilePin,
-    StoreAnswered, StoreOutage, WrongSetup,
+    Absence, DownloadHolder, GrantTerms, Inputs, MemoryShortage, NoCommandBegun, OverruledWorker,
+    SideFilePin, StoreAnswered, StoreOutage, StoresServed, WrongSetup,
 };
 use vivat_shared::health::{Stillness, Wait};
 use vivat_shared::run_time::RunReport;
@@ -68,6 +70,14 @@ pub(super) fn with_faults(mut run: RunReport, words: &Words<'_>) -> RunReport {
         let store = STORE.to_owned();
         run.details.add(&StoreAnswered { store });
     }
+    if let Some(stores) = words.options.get("served") {
+        let stores = stores.split_terminator(',').map(str::to_owned).collect();
+        run.details.add(&StoresServed { stores });
+    }
+    if let Some(what) = words.options.get("short") {
+        let is_of_command = *what == "command";
+        run.details.add(&MemoryShortage { is_of_command });
+    }
     if words.has("wrong-setup") {
         run.details.add(&WrongSetup {});
     }
@@ -105,6 +115,7 @@ impl Runner {
                 self.watch.0.note_heartbeat(worker, checks, self.age_ms);
             }
             "judge-health" => text = self.judge_health(words),
+            "recall" => text = self.recall(words),
             "rescues" => {
                 let rescues = vivat_core::rescues(&self.state, &self.liveness(words));
                 writeln!(
@@ -149,6 +160,10 @@ impl Runner {
         for (name, value) in &words.options {
             if *name == "disk" {
                 checks.disk_problem = Some((*value).to_owned());
+            } else if *name == "undelivered" {
+                checks.undelivered.push(words.value(value));
+            } else if *name == "unreported" {
+                checks.missing_leader.push(words.value(value));
             } else if name.starts_with("worker-") {
                 checks.peers.push((self.worker(name), words.value(value)));
             } else {
@@ -162,6 +177,21 @@ impl Runner {
             }
         }
         checks
+    }
+
+    fn recall(&mut self, words: &Words<'_>) -> String {
+        let wanted = vivat_core::rescues(&self.state, &self.liveness(words)).recall;
+        let watch = &mut self.watch.0;
+        let commands = watch.recall(&self.state, &wanted, self.state.term(), self.age_ms);
+        let withheld = watch
+            .withheld()
+            .into_iter()
+            .map(|attempt| attempt.to_string());
+        let mut text = format!("withheld: [{}]\n", Vec::from_iter(withheld).join(", "));
+        for command in commands {
+            text.push_str(&self.apply(words, command));
+        }
+        text
     }
 
     fn judge_health(&mut self, words: &Words<'_>) -> String {

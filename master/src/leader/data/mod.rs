@@ -79,7 +79,7 @@ impl From<&v1::HeartbeatRequest> for DiskFigures {
 }
 
 /// The leader's soft state about datasets.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct DatasetTracker {
     seen: Mutex<Seen>,
     wake: Notify,
@@ -142,6 +142,21 @@ pub struct PlaceRequest {
 }
 
 impl DatasetTracker {
+    /// Begins with the datasets that earlier leaders have opened. Nobody knows where they have
+    /// placed blocks that are still on their way, so any worker may be about to get one.
+    pub(super) fn new(state: &State) -> Self {
+        let workers: BTreeSet<WorkerId> = state.workers().map(|worker| worker.id).collect();
+        let open = state.directory().open();
+        let seen = Seen {
+            placed: open.map(|dataset| (dataset, workers.clone())).collect(),
+            ..Seen::default()
+        };
+        Self {
+            seen: Mutex::new(seen),
+            wake: Notify::new(),
+        }
+    }
+
     /// Requests a check because a dataset changed.
     pub(super) fn look_at(&self, dataset: DatasetId) {
         let mut seen = self.seen();
@@ -346,16 +361,6 @@ impl Leader {
             .or_default()
             .extend(workers);
         pipelines
-    }
-
-    /// Notes the open ones among the datasets on a worker's disk. An earlier leader may have placed
-    /// their blocks.
-    pub(super) fn note_held_datasets(&self, worker: WorkerId, held: &[u64]) {
-        let open: Vec<DatasetId> = self.raft.read(|state| state.directory().open().collect());
-        let mut seen = self.data.seen();
-        for dataset in open.into_iter().filter(|dataset| held.contains(&dataset.0)) {
-            seen.placed.entry(dataset).or_default().insert(worker);
-        }
     }
 
     /// Counts for each worker the open datasets of which it has blocks, or is about to get some.

@@ -69,6 +69,7 @@ fn serve(allow_huge_pages: fn(bool)) -> io::Result<std::convert::Infallible> {
         let channel = Channel(Arc::new(Mutex::new(Some(socket.clone()))));
         let ended = supervise(query, order, &channel)?.map_err(|error| match error {
             EngineError::InputUnreachable { display, detail } => Failure::Input { display, detail },
+            EngineError::OutOfMemory(cause) => Failure::OutOfMemory(cause),
             other => Failure::Other(other.cause()),
         });
         channel.0.lock().take();

@@ -141,6 +141,7 @@ impl Attempt<'_> {
                 let kept = self.server.errors.lock().remove(&detail);
                 of_input(&display, kept.unwrap_or(InputError::Unreachable { detail }))
             }
+            Failure::OutOfMemory(cause) => EngineError::OutOfMemory(cause),
             Failure::Other(cause) => EngineError::Reported(cause),
         }
     }

@@ -107,6 +107,7 @@ pub(super) enum Failure {
         display: String,
         detail: String,
     },
+    OutOfMemory(FailureCause),
     Other(FailureCause),
 }
 

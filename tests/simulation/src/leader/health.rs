@@ -81,16 +81,24 @@ pub(super) fn judge(world: &mut World, at: MasterAt, age_ms: u64) {
 }
 
 /// Backs stalled attempts up, and notes which attempts the workers should abandon.
-pub(super) fn rescue(world: &mut World, at: MasterAt) {
+pub(super) fn rescue(world: &mut World, at: MasterAt, age_ms: u64) {
     let master = &mut world.masters[at];
     let Some(leader) = master.leader.as_mut() else {
         return;
     };
     let rescues = vivat_core::rescues(&master.state, &leader.liveness());
     leader.abandon = rescues.abandon;
+    let recalls = leader
+        .watch
+        .recall(&master.state, &rescues.recall, leader.term, age_ms);
     if !rescues.backups.is_empty() && !leader.grants_in_flight {
         world.env.note(Fact::StallBackedUp);
+        truth::check_rescues(world, at, &rescues.backups);
         world.propose_grants(at, rescues.backups);
+    }
+    if !recalls.is_empty() {
+        world.env.note(Fact::AttemptsRecalled);
+        world.submit(at, Purpose::Unawaited, recalls);
     }
 }
 

@@ -133,9 +133,11 @@ impl World {
             held,
             running,
             jobs,
-            checks,
+            mut checks,
             limit,
         } = heartbeat;
+        let compared = vivat_core::reconcile(&self.masters[at].state, worker, &held);
+        checks.undelivered = compared.missing;
         let age_ms = self.leader_age_ms(at);
         let mut abandon = Vec::new();
         if let Some(leader) = self.masters[at].leader.as_mut() {
@@ -148,7 +150,7 @@ impl World {
             session.limit = limit;
         }
         let state = &self.masters[at].state;
-        let kill = vivat_core::reconcile(state, worker, &held).unknown;
+        let kill = compared.unknown;
         let ended = jobs
             .iter()
             .copied()
@@ -190,10 +192,14 @@ impl World {
                 std::mem::take(&mut session.take_back),
             );
         }
+        let withheld = leader.watch.withheld();
         if let Some(old) = superseded {
             self.answer(old.call, Response::Delivery(Delivery::default()));
         }
-        let compared = vivat_core::reconcile(&self.masters[at].state, worker, &waiter.held);
+        let mut compared = vivat_core::reconcile(&self.masters[at].state, worker, &waiter.held);
+        compared
+            .missing
+            .retain(|attempt| !withheld.contains(attempt));
         let mut delivery = delivery(&self.masters[at].state, compared.missing);
         delivery.kill = compared.unknown;
         if !delivery.kill.is_empty() && !self.is_confirmed(at) {
@@ -242,7 +248,11 @@ impl World {
         let Some(waiter) = &session.waiter else {
             return;
         };
-        let compared = vivat_core::reconcile(&master.state, worker, &waiter.held);
+        let withheld = leader.watch.withheld();
+        let mut compared = vivat_core::reconcile(&master.state, worker, &waiter.held);
+        compared
+            .missing
+            .retain(|attempt| !withheld.contains(attempt));
         let mut delivery = delivery(&master.state, compared.missing);
         delivery.kill.append(&mut session.kill);
         delivery.take_back.append(&mut session.take_back);

@@ -13,8 +13,6 @@ use crate::world::World;
 
 /// How often a tick changes the limit, per thousand.
 const CHANGES: u64 = 100;
-/// This limit stays after the faults, so that a deadlock under it is found (L1).
-const HEALED_SLOTS: u64 = 2;
 
 /// Sometimes proposes another limit.
 pub(super) fn change(world: &mut World, at: MasterAt) {
@@ -35,10 +33,12 @@ pub(super) fn change(world: &mut World, at: MasterAt) {
     if queued.any(|(_, commands)| matches!(commands[..], [Command::SetLimits(_)])) {
         return;
     }
+    // A limit stays after the faults, so that a deadlock under it is found (L1).
+    let healed_slots = 1 + world.healed_at_ms % 2;
     let slots = if world.faulty && world.env.dice.chance(CHANGES) {
         world.env.dice.within(0..=4)
-    } else if !world.faulty && state.owner_limits().slots_max(None) != Some(HEALED_SLOTS) {
-        HEALED_SLOTS
+    } else if !world.faulty && state.owner_limits().slots_max(None) != Some(healed_slots) {
+        healed_slots
     } else {
         return;
     };

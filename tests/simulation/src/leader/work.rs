@@ -337,7 +337,7 @@ impl World {
         }
         let age_ms = self.age_ms(at, term);
         health::judge(self, at, age_ms);
-        health::rescue(self, at);
+        health::rescue(self, at, age_ms);
         health::follow_demand(self, at, age_ms);
         leaving::stop_drained(self, at);
         admin::run_schedules(self, at);

@@ -311,6 +311,7 @@ fn outcome_of(command: &Command, of: AttemptId, by: WorkerEpoch) -> Option<&Outc
         | Command::ReportFetchFailure { .. }
         | Command::JudgeSegment { .. }
         | Command::RevokeAttempts { .. }
+        | Command::RecallAttempts { .. }
         | Command::Data(_)
         | Command::Admission(_)
         | Command::Seat(_)

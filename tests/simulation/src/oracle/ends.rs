@@ -12,8 +12,8 @@ use vivat_shared::view::JobState;
 use super::Oracle;
 use crate::environment::Environment;
 use crate::evidence::Fact;
-use crate::jobs::{self, READS_FEED, USES_STORE};
-use crate::truth::is_live;
+use crate::jobs::{self, NEEDS_MEMORY, READS_FEED, USES_STORE};
+use crate::truth::{could_run, is_live};
 
 /// Returns true if an entry has both ended and forgotten a job. The states before and after it then
 /// look as if the job had vanished (S1).
@@ -92,7 +92,7 @@ impl Oracle {
         let Some(active) = known.active() else {
             return;
         };
-        let may_commit = |worker: &Worker| is_live(before, worker) && worker.can_work_for(known);
+        let may_commit = |worker: &Worker| is_live(before, worker) && could_run(worker, known);
         let goes_on = !active.commit.live(0).is_empty()
             || !jobs::has(&known.spec, USES_STORE) && before.workers().any(may_commit);
         let may = !active.is_committing() || !goes_on || commands.iter().any(others);
@@ -288,6 +288,8 @@ impl Oracle {
             }
             // The worker with the download has died, or could not be reached.
             FailureCause::InputChanged { .. } => jobs::has(&job.spec, READS_FEED),
+            // `room.rs` judges whether there was a larger worker.
+            FailureCause::InvalidParameter { .. } => jobs::has(&job.spec, NEEDS_MEMORY),
             FailureCause::Program { .. }
             | FailureCause::Storage { .. }
             | FailureCause::DiskFull { .. } => of(&account.failures) >= attempts_max,
@@ -309,7 +311,6 @@ impl Oracle {
             | FailureCause::InvalidInput { .. }
             | FailureCause::PlanTooLarge { .. }
             | FailureCause::ProgramNotFound { .. }
-            | FailureCause::InvalidParameter { .. }
             | FailureCause::CommandNotFound { .. }
             | FailureCause::Refused { .. }
             | FailureCause::OutputExists { .. }

@@ -12,6 +12,7 @@ mod data;
 mod ends;
 mod repeats;
 mod retries;
+mod room;
 mod rounds;
 mod segments;
 mod stages;
@@ -194,6 +195,11 @@ impl Oracle {
         for event in &applied.events {
             self.take_event(env, &append.proposal.commands, event);
         }
+        for event in &applied.events {
+            if let Some(violation) = room::check([&before, &self.reference], event, &env.evidence) {
+                self.report(violation);
+            }
+        }
         self.check_leaving(&before, index, &append.proposal);
         self.check_surplus(&before, &append.proposal.commands);
         self.check_reports(&append.proposal.commands, &applied);
@@ -263,6 +269,7 @@ impl Oracle {
                 | Command::JudgeSegment { term, .. }
                 | Command::RaiseLevel { term, .. }
                 | Command::RevokeAttempts { term, .. }
+                | Command::RecallAttempts { term, .. }
                 | Command::SetHealth { term, .. }
                 | Command::OpenTerm { term, .. } => Some(*term),
                 Command::SubmitJob { .. }

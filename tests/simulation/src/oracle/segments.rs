@@ -10,7 +10,7 @@ use vivat_core::limits::HEALTHY_PROBES_MAX;
 use vivat_shared::ids::{AttemptId, WorkerId};
 
 use super::Oracle;
-use crate::truth::{is_live, is_marked};
+use crate::truth::{could_run, is_live, is_marked};
 
 /// The reports about one map attempt's segments.
 #[derive(Debug, Clone, Default)]
@@ -60,6 +60,7 @@ impl Oracle {
             | Command::RestoreSegments { .. }
             | Command::ExpireWorker { .. }
             | Command::RevokeAttempts { .. }
+            | Command::RecallAttempts { .. }
             | Command::Data(_)
             | Command::Admission(_)
             | Command::Seat(_)
@@ -109,7 +110,7 @@ fn others(state: &State, map: AttemptId, reporters: &BTreeSet<WorkerId>) -> bool
     state.workers().any(|worker| {
         is_live(state, worker)
             && !is_marked(state, worker.id)
-            && job.is_some_and(|job| worker.can_work_for(job))
+            && job.is_some_and(|job| could_run(worker, job))
             && !reporters.contains(&worker.id)
     })
 }

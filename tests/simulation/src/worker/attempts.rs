@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use vivat_shared::attempt::{AttemptFailure, Outcome, PlanFindings, Work};
 use vivat_shared::cause::FailureCause;
-use vivat_shared::ids::{AttemptId, JobId};
+use vivat_shared::ids::{AttemptId, JobId, TaskKind};
 use vivat_shared::job::JobSpec;
 use vivat_shared::plan::checksum;
 use vivat_shared::run_time::RunReport;
 use vivat_shared::timeline::KillReason;
 
-use super::{Held, Pending, Phase, outside};
+use super::{Held, Pending, Phase, outside, room};
 use crate::event::{Delivery, MachineAt, Request, WorkerTimer};
 use crate::evidence::Fact;
 use crate::jobs::{self, Nature};
@@ -52,6 +52,8 @@ impl World {
                 run: RunReport::default(),
                 still_since_ms: None,
                 has_begun_command: false,
+                is_stopped: false,
+                has_call_failed: false,
                 gathered: BTreeMap::new(),
                 failed_fetches: BTreeMap::new(),
             };
@@ -76,6 +78,7 @@ impl World {
             if let Some(held) = process.held.get_mut(&attempt) {
                 held.phase = Phase::Running { run };
             }
+            outside::note_id(self, attempt);
             let mut takes_ms = self.env.dice.within(20..=1_200);
             if self.faulty && self.env.dice.chance(40) {
                 self.env.note(Fact::FinishedLate);
@@ -121,7 +124,7 @@ impl World {
         if !matches!(held.phase, Phase::Running { run: current } if current == run) {
             return;
         }
-        if outside::is_blocked(self, at, &held) {
+        if held.is_stopped || outside::is_blocked(self, at, &held) {
             self.stand_still(at, attempt, run);
             return;
         }
@@ -145,13 +148,35 @@ impl World {
             return;
         }
         let mut told = held.run.details.clone();
-        let obstacle = outside::meet(self, at, &held, &mut told);
+        let obstacle = room::lack(self, at, &held, &mut told)
+            .or_else(|| outside::meet(self, at, &held, &mut told));
         if let Some(held) = self.held_mut(at, attempt) {
             held.run.details = told;
         }
         match obstacle {
             Some(outcome) => self.finish(at, attempt, outcome),
             None => self.work(at, attempt, (&spec, work), gathered),
+        }
+    }
+
+    /// Stops the process of a running attempt that may be repeated, at most once for each task.
+    pub fn stop_process(&mut self, at: MachineAt) {
+        let machine = &mut self.machines[at];
+        let mut held = machine
+            .process
+            .iter_mut()
+            .flat_map(|process| &mut process.held);
+        let running = held.find(|(attempt, held)| {
+            matches!(held.phase, Phase::Running { .. })
+                && matches!(attempt.task.kind, TaskKind::Map | TaskKind::Reduce)
+                && held.spec.speculation
+                && !self.outside.stopped.contains(&attempt.task)
+        });
+        if let Some((attempt, held)) = running {
+            held.is_stopped = true;
+            machine.was_broken = true;
+            self.outside.stopped.insert(attempt.task);
+            self.env.note(Fact::ProcessStopped);
         }
     }
 
@@ -295,7 +320,7 @@ impl World {
     }
 
     /// Stops attempts. Those that have finished stay until the leader answers their
-    /// report.
+    /// report, unless that has failed.
     pub(super) fn kill_attempts(&mut self, at: MachineAt, attempts: &[AttemptId]) {
         for attempt in attempts {
             if self.held(at, *attempt).is_some_and(Held::runs_command) {
@@ -311,7 +336,7 @@ impl World {
             let Some(held) = process.held.get(attempt) else {
                 continue;
             };
-            if !matches!(held.phase, Phase::Finished(_)) {
+            if !matches!(held.phase, Phase::Finished(_)) || held.has_call_failed {
                 process.held.remove(attempt);
                 machine.marks.remove(attempt);
                 stopped += 1;

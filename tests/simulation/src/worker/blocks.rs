@@ -8,8 +8,8 @@ use vivat_shared::ids::{AttemptId, BlockId, DatasetId};
 use vivat_shared::job::JobSpec;
 use vivat_shared::stage::StageWork;
 
-use super::Pending;
 use super::attempts::failed;
+use super::{Pending, STAGE_OUTPUT, room};
 use crate::event::{MachineAt, Request, WorkerTimer};
 use crate::evidence::Fact;
 use crate::world::World;
@@ -170,6 +170,11 @@ impl World {
             let reason = "it was a guess".to_owned();
             return Outcome::Outdated { reason };
         }
+        let held = self.held(at, attempt).cloned();
+        if held.is_some_and(|held| !room::reserve_output(self, &held, work)) {
+            let what = STAGE_OUTPUT.to_owned();
+            return failed(FailureCause::DiskFull { what });
+        }
         self.reduced(at, attempt, work.output)
     }
 
@@ -177,6 +182,8 @@ impl World {
     fn store_block(&mut self, at: MachineAt, id: BlockId, bytes: u64) -> ReplicatedBlock {
         let mut summary = crate::upload::block(id);
         summary.bytes = bytes;
+        // Tasks write other bytes each time.
+        summary.crc32c = u32::try_from(self.env.now_ms).unwrap_or(u32::MAX);
         let other = self.env.dice.index(self.machines.len());
         let mut workers = Vec::new();
         for machine in [at, other] {
@@ -184,7 +191,8 @@ impl World {
                 continue;
             };
             // A task that reports has written its own copy, even if the disk hangs by now.
-            let is_written = machine == at || self.can_fetch(at, machine);
+            let is_written =
+                machine == at || self.can_fetch(machine, at) && self.can_fetch(machine, machine);
             if is_written && !workers.contains(&worker) {
                 self.machines[machine].blocks.insert(id, summary);
                 workers.push(worker);

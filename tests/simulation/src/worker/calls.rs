@@ -194,6 +194,9 @@ impl World {
         let Some(pending) = process.and_then(|process| process.calls.remove(&call)) else {
             return;
         };
+        if let Some(process) = self.process_mut(at) {
+            process.note_call(&pending, false);
+        }
         match (body, pending) {
             (Response::Registered(worker), Pending::Register) => self.registered(at, worker),
             (Response::Stale, _) => self.epoch_is_over(at),
@@ -336,6 +339,7 @@ impl World {
         let Some(pending) = process.calls.remove(&call) else {
             return;
         };
+        process.note_call(&pending, true);
         process.target = hint.unwrap_or((process.target + 1) % masters);
         let retry = match pending {
             Pending::Register => WorkerTimer::Register,
@@ -406,6 +410,18 @@ fn is_no_answer(body: &Response) -> Option<Option<MasterAt>> {
 }
 
 impl Process {
+    /// Notes for the attempts of a call whether it has failed.
+    fn note_call(&mut self, call: &Pending, has_failed: bool) {
+        for (attempt, held) in &mut self.held {
+            let is_reported = matches!((call, &held.phase), (Pending::Report, Phase::Finished(_)));
+            if is_reported
+                || matches!(call, Pending::Chunk(own) | Pending::Locate(own) if own == attempt)
+            {
+                held.has_call_failed = has_failed;
+            }
+        }
+    }
+
     /// Returns how many map and reduce attempts are in this phase.
     pub(super) fn count(&self, phase: fn(&Phase) -> bool) -> usize {
         self.held

@@ -1,10 +1,10 @@
 //! The faults that leave a worker's heartbeats alone, and what its checks tell about them.
 
 use vivat_core::health::Checks;
-use vivat_shared::health::Stillness;
+use vivat_shared::health::{Stillness, Wait};
 use vivat_shared::view::WorkerLimit;
 
-use super::Phase;
+use super::{Direction, NarrowLink, Phase};
 use crate::event::MachineAt;
 use crate::leader::HEALTH_SPEED;
 use crate::world::World;
@@ -28,6 +28,7 @@ pub struct MachineFaults {
     pub disk_hangs_since_ms: Option<u64>,
     /// It reaches the masters, but no other worker.
     pub is_cut_off: bool,
+    pub narrow_link: Option<NarrowLink>,
     pub mount: Mount,
     /// It is outside its hours.
     pub rests: bool,
@@ -44,17 +45,33 @@ impl MachineFaults {
 
     /// Returns true if the leader may call its worker unhealthy.
     pub fn deserves_mark(&self) -> bool {
-        self.disk_hangs() || self.is_cut_off || self.mount == Mount::Hangs
+        let has_bad_link = self.is_cut_off || self.narrow_link.is_some();
+        self.disk_hangs() || has_bad_link || self.mount == Mount::Hangs
+    }
+
+    /// Returns true if its link does not lose data that goes this way.
+    pub fn passes(&self, direction: Direction) -> bool {
+        self.narrow_link
+            .is_none_or(|link| !link.loses_data(direction))
+    }
+
+    /// Returns true if data gets from this machine to another one.
+    pub fn reaches(&self, other: &Self) -> bool {
+        !self.is_cut_off
+            && !other.is_cut_off
+            && self.passes(Direction::Outbound)
+            && other.passes(Direction::Inbound)
     }
 
     /// Returns true if other workers can get what is on its disk.
     pub fn can_serve_data(&self) -> bool {
-        !self.disk_hangs() && !self.is_cut_off && !self.is_gone
+        !self.disk_hangs() && !self.is_cut_off && !self.is_gone && self.passes(Direction::Outbound)
     }
 
     /// Returns true if it also gets copies. A worker whose tasks stall may be left out.
     pub fn can_share_data(&self) -> bool {
-        self.can_serve_data() && !self.is_full && self.mount != Mount::Hangs
+        let stalls = self.mount == Mount::Hangs || self.narrow_link.is_some();
+        self.can_serve_data() && !self.is_full && !stalls
     }
 
     pub(super) fn limit(&self) -> Option<WorkerLimit> {
@@ -85,7 +102,10 @@ pub(super) fn check(world: &mut World, at: MachineAt) -> Checks {
             *failing_since_ms = None;
             continue;
         };
-        if faults.is_cut_off || world.machines[there].faults.is_cut_off {
+        let other = world.machines[there].faults;
+        let is_large = !process.held.is_empty() || failing_since_ms.is_some();
+        let loses_padding = is_large && !(faults.reaches(&other) && other.reaches(&faults));
+        if faults.is_cut_off || other.is_cut_off || loses_padding {
             let since_ms = *failing_since_ms.get_or_insert(now_ms - 1);
             called.push((*peer, now_ms - since_ms));
         } else {
@@ -100,11 +120,16 @@ pub(super) fn check(world: &mut World, at: MachineAt) -> Checks {
         .map(|(attempt, held)| {
             let stillness = Stillness {
                 still_ms: held.still_since_ms.map_or(0, |since_ms| now_ms - since_ms),
-                waits_for: None,
+                waits_for: held.has_begun_command.then_some(Wait::Command),
                 is_past_recall: held.has_begun_command,
             };
             (*attempt, stillness)
         })
+        .collect();
+    let held = process.held.iter();
+    let missing_leader = held
+        .filter(|(_, held)| held.has_call_failed)
+        .map(|(attempt, _)| *attempt)
         .collect();
     if let Some(process) = world.process_mut(at) {
         process.peers = peers;
@@ -119,5 +144,7 @@ pub(super) fn check(world: &mut World, at: MachineAt) -> Checks {
         threads_stuck: 0,
         peers: called,
         attempts,
+        undelivered: Vec::new(),
+        missing_leader,
     }
 }

@@ -11,7 +11,9 @@ mod calls;
 mod fetch;
 mod health;
 pub mod leaving;
+mod links;
 mod outside;
+mod room;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -25,7 +27,9 @@ use vivat_shared::size_code::SizeCode;
 
 pub use self::health::{MachineFaults, Mount};
 pub use self::leaving::{Departure, Leaving};
+pub use self::links::{Direction, NarrowLink, is_too_large};
 pub use self::outside::Outside;
+pub use self::room::{SPILL, STAGE_OUTPUT, Size};
 use crate::event::{CallId, Caller, Event, MachineAt, MasterAt, Message, Request, WorkerTimer};
 use crate::evidence::Fact;
 use crate::leader::LEASE_MS;
@@ -67,6 +71,10 @@ pub(crate) struct Held {
     run: RunReport,
     still_since_ms: Option<u64>,
     has_begun_command: bool,
+    /// True if its process stands still until the attempt ends.
+    is_stopped: bool,
+    /// True if its last call to the leader has failed.
+    has_call_failed: bool,
     /// For a reduce: the map tasks whose segments were fetched.
     gathered: BTreeMap<u32, u16>,
     /// For a reduce: by map task and attempt, how many fetches failed and when the last
@@ -117,6 +125,7 @@ pub(crate) struct Process {
 pub(crate) struct Machine {
     pub uid: String,
     pub slots: u32,
+    pub size: Size,
     /// Segments, by map attempt.
     pub disk: BTreeMap<AttemptId, Vec<SizeCode>>,
     /// Blocks of datasets.
@@ -154,10 +163,11 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) fn new(at: MachineAt, slots: u32) -> Self {
+    pub(crate) fn new(at: MachineAt, slots: u32, size: Size) -> Self {
         Self {
             uid: format!("machine-{at}"),
             slots,
+            size,
             disk: BTreeMap::new(),
             blocks: BTreeMap::new(),
             marks: BTreeSet::new(),
@@ -192,7 +202,7 @@ impl Machine {
     }
 
     fn info(&self) -> WorkerInfo {
-        let mut labels = BTreeMap::new();
+        let mut labels = self.size.labels(self.slots);
         vivat_shared::features::announce(&mut labels);
         WorkerInfo {
             uid: self.uid.clone(),
@@ -227,16 +237,16 @@ impl World {
     /// Returns true if the machine would store a block now.
     pub fn stores(&self, at: MachineAt) -> bool {
         let faults = self.machines[at].faults;
-        self.answers(at) && !faults.disk_hangs() && !faults.is_full
+        self.answers(at)
+            && !faults.disk_hangs()
+            && !faults.is_full
+            && faults.passes(Direction::Inbound)
     }
 
     /// Returns true if the worker on one machine could read from the disk of another now.
     pub fn can_fetch(&self, at: MachineAt, from: MachineAt) -> bool {
-        let is_cut = at != from
-            && [at, from]
-                .iter()
-                .any(|end| self.machines[*end].faults.is_cut_off);
-        self.answers(from) && !self.machines[from].faults.disk_hangs() && !is_cut
+        let (reader, holder) = (self.machines[at].faults, self.machines[from].faults);
+        self.answers(from) && !holder.disk_hangs() && (at == from || holder.reaches(&reader))
     }
 
     /// Returns true if the worker's disk has the segments of a map attempt.

@@ -9,7 +9,7 @@ use vivat_shared::details::{
     Absence, Details, DownloadHolder, DownloadSource, GrantTerms, JobOrigin, LoadStart,
     StoreOutage, UncheckedAbsence,
 };
-use vivat_shared::ids::{AttemptId, JobId, TaskId, TaskKind};
+use vivat_shared::ids::{AttemptId, DatasetId, JobId, TaskId, TaskKind};
 use vivat_shared::job::JobSpec;
 
 use super::attempts::failed;
@@ -35,6 +35,23 @@ pub struct Outside {
     pub interrupted: BTreeSet<(TaskId, u32)>,
     /// Whether a worker that has always had the mount was registered when a plan was delivered.
     pub has_witness: BTreeMap<AttemptId, bool>,
+    /// The tasks of which a process was stopped.
+    pub stopped: BTreeSet<TaskId>,
+    /// The outputs of stages that have taken room on the disks.
+    pub stage_outputs: BTreeMap<DatasetId, JobId>,
+    /// How many restores had happened when each attempt began.
+    begun: BTreeMap<AttemptId, u64>,
+}
+
+/// Checks that no attempt gets the id of one that a restore has forgotten. Files carry these ids.
+pub(super) fn note_id(world: &mut World, attempt: AttemptId) {
+    let restores = world.env.evidence.count(Fact::BackupRestored);
+    let earlier = world.outside.begun.insert(attempt, restores);
+    // A notification leaves no file.
+    if earlier.is_some_and(|earlier| earlier != restores) && attempt.task.kind != TaskKind::Notify {
+        let detail = format!("{attempt} has run before the restore, too");
+        world.oracle.report(Violation::new("recurring id", detail));
+    }
 }
 
 fn uses_mount(spec: &JobSpec, task: TaskId) -> bool {
@@ -71,8 +88,11 @@ pub(super) fn begin_command(world: &mut World, at: MachineAt, attempt: AttemptId
             .oracle
             .report(Violation::new("single attempt", detail));
     }
+    let now_ms = world.env.now_ms;
     if let Some(held) = world.held_mut(at, attempt) {
         held.has_begun_command = true;
+        // Commands are silent.
+        held.still_since_ms = Some(now_ms);
     }
     true
 }

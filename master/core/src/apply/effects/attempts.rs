@@ -70,7 +70,7 @@ pub(in crate::apply) fn accept(
 ) {
     trust_again(context.state, attempt.task, worker.worker);
     settle_opinions(context.state, attempt.task, worker.worker, run);
-    end_store_wait(context.state, attempt);
+    end_store_wait(context.state, attempt, run);
     note_pace(context.state, attempt, worker);
     note_accepted(context.state, attempt);
     give_credit(

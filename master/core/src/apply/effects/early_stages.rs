@@ -3,19 +3,25 @@
 //! A stage may begin once all that it reads is written. It waits until the open stages run short of
 //! tasks. Otherwise all scans of a query would come first, and their outputs would fill the disks
 //! together. The last stage writes the step's output, and never begins early.
+//!
+//! Behind a slow task, early stages finish and wait on the disks. So they get only a part of those.
+//! If a job would still fail for lack of room, the query begins again without early stages.
 
 use std::sync::Arc;
 
+use vivat_shared::compat;
 use vivat_shared::ids::{JobId, RoundId};
 use vivat_shared::job::StepKind;
+use vivat_shared::stage::ReplanReason;
 
-use super::stages::has_lost_input;
+use super::kept_stages::drop_kept_stages;
+use super::stages::{has_lost_input, plan_again};
 use crate::apply::Context;
 use crate::command::Event;
 use crate::level::Level;
-use crate::limits::{EARLY_STAGES_MAX, OPEN_TASKS_PER_SLOT};
+use crate::limits::{EARLY_DISK_DIVISOR, EARLY_STAGES_MAX, OPEN_TASKS_PER_SLOT};
 use crate::state::open_rounds::EarlyStage;
-use crate::state::{DatasetOutput, Job, Life, Round, State};
+use crate::state::{DatasetOutput, Job, Life, Occasion, Round, Shortage, State};
 
 /// Begins as many stages as the job needs to fill the slots for which it was planned.
 pub(in crate::apply) fn begin_early_stages(context: &mut Context<'_>, id: JobId) {
@@ -54,6 +60,7 @@ fn next_early_stage(state: &State, job: &Job) -> Option<(RoundId, u32)> {
         || job.current_kind() != Some(StepKind::Query)
         || stages.early.len() >= EARLY_STAGES_MAX
         || counts.idle + counts.running >= slots.saturating_mul(OPEN_TASKS_PER_SLOT)
+        || (state.level >= Level::V0_8 && !has_room_for_early_stages(state, job, current))
     {
         return None;
     }
@@ -72,6 +79,65 @@ fn next_early_stage(state: &State, job: &Job) -> Option<(RoundId, u32)> {
             && !has_lost_input(state, active, round);
         may_begin.then(|| (round, state.tasks_of(stages, stage)))
     })
+}
+
+/// Returns false if the job must run in order, or its early stages have taken their part of the
+/// disks. `current` is the number of its first unfinished stage.
+fn has_room_for_early_stages(state: &State, job: &Job, current: u32) -> bool {
+    let Some(stages) = job.active().map(|active| &active.stages) else {
+        return false;
+    };
+    if stages
+        .reasons
+        .contains(&compat::replan_text(&ReplanReason::EarlyStages))
+    {
+        return false;
+    }
+    let outputs = stages.written.range(current..);
+    let waiting_bytes: u64 = outputs
+        .filter_map(|(_, dataset)| state.directory.get(*dataset))
+        .map(|dataset| dataset.blocks.bytes_before(u32::MAX))
+        .sum();
+    if waiting_bytes == 0 {
+        return true;
+    }
+    let workers = state.reliance().runners(Occasion::Later);
+    let disk_bytes = workers.fold(0, |sum: u64, worker| {
+        sum.saturating_add(worker.size(Shortage::Disk))
+    });
+    // Workers of release 0.7.0 do not tell the size of their disks.
+    disk_bytes == 0 || waiting_bytes < disk_bytes / EARLY_DISK_DIVISOR
+}
+
+/// Returns true if a query may need more disk than with its stages in order: its plan has begun one
+/// early, or has kept such a stage of an earlier plan.
+pub(in crate::apply) fn has_run_early(job: &Job) -> bool {
+    let Some(active) = job.active() else {
+        return false;
+    };
+    let stages = &active.stages;
+    let is_in_order = stages
+        .reasons
+        .contains(&compat::replan_text(&ReplanReason::EarlyStages));
+    active.stage().is_some_and(|(current, _)| {
+        let has_later_output = stages.written.range(current..).next().is_some();
+        !is_in_order && (stages.last_early_round > 0 || has_later_output)
+    })
+}
+
+/// Begins a query again, with its stages in order. No finished stage is kept: an early one has
+/// deleted its inputs, and making those again beside other outputs could need more room.
+pub(in crate::apply) fn plan_in_order(context: &mut Context<'_>, id: JobId) {
+    let Some(active) = context.state.job(id).and_then(Job::active) else {
+        return;
+    };
+    let round = active.round().id;
+    plan_again(
+        context,
+        round,
+        &compat::replan_text(&ReplanReason::EarlyStages),
+    );
+    drop_kept_stages(context, id);
 }
 
 /// Gives a job the details of the early stages that will not finish.

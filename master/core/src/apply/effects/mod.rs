@@ -21,7 +21,7 @@ mod workers;
 pub(super) use attempts::{
     Lost, accept, charge_loss, crash_failure, input_of, lose_map, release, revoke,
 };
-pub(super) use early_stages::begin_early_stages;
+pub(super) use early_stages::{begin_early_stages, has_run_early, plan_in_order};
 pub(super) use ending::end_job;
 pub(super) use guesses::{may_plan_maps_again, plan_maps_again};
 pub(super) use history::note_run;

@@ -198,6 +198,7 @@ pub(in crate::apply) fn known_reason(state: &State, text: &str) -> ReplanReason 
         ReplanReason::WrongGuess,
         ReplanReason::DiskFull,
         ReplanReason::TableChanged,
+        ReplanReason::EarlyStages,
     ]
     .into_iter()
     .find(|reason| state.level >= Level::V0_5 && text == compat::replan_text(reason))
@@ -216,8 +217,17 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, round: RoundId, re
     else {
         return;
     };
-    let plans = active.stages.reasons.len();
-    if plans >= PLANS_DISCARDED_MAX || job.numbers.max(active.highest_number()) > RETRY_NUMBER_MAX {
+    // A query in order must have as many plans as one that never ran otherwise.
+    let in_order = compat::replan_text(&ReplanReason::EarlyStages);
+    let plans = active
+        .stages
+        .reasons
+        .iter()
+        .filter(|earlier| **earlier != in_order)
+        .count();
+    if (plans >= PLANS_DISCARDED_MAX && reason != in_order)
+        || job.numbers.max(active.highest_number()) > RETRY_NUMBER_MAX
+    {
         let detail = format!("{} plans were discarded, the last for {reason}", plans + 1);
         fail_job(context, id, FailureCause::Program { detail });
         return;

@@ -225,7 +225,9 @@ fn lose_attempt(
     let ended = match loss {
         None => false,
         Some(AttemptLoss::Crashed) => charge_crash(context, attempt, worker),
-        Some(AttemptLoss::Failed | AttemptLoss::Lost | AttemptLoss::Moved) => {
+        Some(
+            AttemptLoss::Failed | AttemptLoss::Lost | AttemptLoss::Moved | AttemptLoss::Lacked(_),
+        ) => {
             let lost = Lost {
                 attempt,
                 worker,

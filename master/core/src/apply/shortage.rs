@@ -1,0 +1,91 @@
+//! Decides what helps a task that lacks memory or disk, before its job fails.
+//!
+//! | It lacks | and | Then |
+//! |---|---|---|
+//! | memory | a leaner plan exists, but much larger workers have many slots | it moves there |
+//! | memory | a leaner plan exists | the query is planned again |
+//! | memory or disk | its job would fail, and a worker has more | it moves there |
+//! | disk | its job would fail, and queries have run stages early | they begin again, in order |
+
+use vivat_shared::cause::FailureCause;
+use vivat_shared::details::{Details, MemoryShortage};
+use vivat_shared::ids::{JobId, TaskId, WorkerId};
+use vivat_shared::settings::HOURS_LABEL;
+
+use super::effects::has_run_early;
+use crate::level::Level;
+use crate::scheduler::suits;
+use crate::state::{Job, Occasion, Shortage, State, Worker};
+
+/// Tasks move to larger workers instead of a leaner plan if those have this part of all slots.
+/// Otherwise a few workers would run the whole query.
+const LARGE_SLOTS_DIVISOR: u64 = 4;
+
+/// Returns what a failed attempt has lacked.
+pub(super) fn shortage(state: &State, cause: &FailureCause, told: &Details) -> Option<Shortage> {
+    if state.level < Level::V0_8 {
+        return None;
+    }
+    if matches!(cause, FailureCause::DiskFull { .. }) {
+        return Some(Shortage::Disk);
+    }
+    let memory: MemoryShortage = told.get()?;
+    Some(if memory.is_of_command {
+        Shortage::CommandMemory
+    } else {
+        Shortage::SlotMemory
+    })
+}
+
+/// Returns true if a worker that could run a task has more than all on which it has lacked that.
+pub(super) fn has_larger_worker(
+    state: &State,
+    task: TaskId,
+    worker: WorkerId,
+    kind: Shortage,
+) -> bool {
+    let Some(job) = state.job(task.round.job) else {
+        return false;
+    };
+    let lacked_bytes = lacked_bytes(state, job, task, worker, kind);
+    runners(state, job, task).any(|other| other.size(kind) > lacked_bytes)
+}
+
+/// Returns true if a task that has asked for a leaner plan should move to a larger worker instead.
+pub(super) fn prefers_larger_worker(state: &State, task: TaskId, worker: WorkerId) -> bool {
+    let Some(job) = state.job(task.round.job) else {
+        return false;
+    };
+    let kind = Shortage::SlotMemory;
+    let lacked_bytes = lacked_bytes(state, job, task, worker, kind);
+    // A worker with hours might keep the task waiting for a day.
+    let is_large = |other: &&Worker| {
+        other.size(kind) / 2 >= lacked_bytes.max(1) && !other.info.labels.contains_key(HOURS_LABEL)
+    };
+    let slots = |worker: &Worker| u64::from(worker.info.slots);
+    let large_slots: u64 = runners(state, job, task).filter(is_large).map(slots).sum();
+    let all_slots: u64 = state.reliance().runners(Occasion::Later).map(slots).sum();
+    state.level >= Level::V0_8 && large_slots > 0 && large_slots * LARGE_SLOTS_DIVISOR >= all_slots
+}
+
+/// Returns the queries whose early stages may have taken the room on the disks.
+pub(super) fn early_queries(state: &State) -> Vec<JobId> {
+    let jobs = state.active.iter().filter_map(|id| state.job(*id));
+    jobs.filter(|job| has_run_early(job))
+        .map(|job| job.id)
+        .collect()
+}
+
+fn runners<'s>(state: &'s State, job: &'s Job, task: TaskId) -> impl Iterator<Item = &'s Worker> {
+    let workers = state.reliance().runners(Occasion::Later);
+    workers.filter(move |other| suits(state, other, job, task))
+}
+
+/// Returns the most that has been too little for a task, here or on earlier workers.
+fn lacked_bytes(state: &State, job: &Job, task: TaskId, worker: WorkerId, kind: Shortage) -> u64 {
+    let own = state.worker(worker).map_or(0, |worker| worker.size(kind));
+    match state.shortage_of(job, task) {
+        Some((earlier, bytes)) if earlier == kind => own.max(bytes),
+        Some(_) | None => own,
+    }
+}
