@@ -329,9 +329,11 @@ impl World {
             self.apply_soon(master);
         }
         for (machine, mut lasting) in self.lasting_faults().into_iter().enumerate() {
-            // A task that needs a large worker waits for its hours, so they must begin again.
-            lasting.rests &=
-                !self.recipe.has(Feature::Sizes) || self.machines[machine].size == Size::Small;
+            // A task that needs a large worker waits for its hours and its mount.
+            if self.recipe.has(Feature::Sizes) && self.machines[machine].size == Size::Large {
+                lasting.rests = false;
+                lasting.mount = Mount::Works;
+            }
             if lasting != MachineFaults::default() {
                 self.env.note(Fact::FaultLasted);
                 self.env

@@ -32,9 +32,9 @@ const FAULTS_MS: std::ops::RangeInclusive<u64> = 20_000..=40_000;
 /// covers the longest time that a job may wait for blocks on a machine that comes back
 /// without them, for a store, and for the trial of a worker that has had relapses.
 const HEALING_MS: u64 = 220_000 + RETURN_WAIT_MS;
-/// Links that lose large messages add this. The deadline for those is not sped up, so each trial of
-/// such a worker holds a task for half a minute.
-const NARROW_LINKS_MS: u64 = 600_000;
+/// A cluster that meets its broken workers again and again gets this much more. Each trial behind a
+/// narrow link holds a task for half a minute, and under a limit of one slot all stalls add up.
+const SLOW_HEALING_MS: u64 = 600_000;
 /// How long after the last job's end workers may still hold attempts.
 const SETTLING_MS: u64 = 8_000;
 /// Time between two comparisons of the disks with the directory.
@@ -324,7 +324,8 @@ impl World {
         }
         let mut machines = self.machines.iter();
         let has_narrow_link = machines.any(|machine| machine.faults.narrow_link.is_some());
-        let healing_ms = HEALING_MS + u64::from(has_narrow_link) * NARROW_LINKS_MS;
+        let is_slow = has_narrow_link || self.recipe.has(Feature::SlotLimit);
+        let healing_ms = HEALING_MS + u64::from(is_slow) * SLOW_HEALING_MS;
         if self.env.now_ms > self.healed_at_ms + healing_ms {
             let waiting = self.oracle.unfinished();
             let settled = self.submissions.iter().all(Submission::is_settled);

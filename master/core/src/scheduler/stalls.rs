@@ -315,9 +315,13 @@ impl<'a> RescueRun<'a> {
         holder: WorkerId,
     ) -> impl Iterator<Item = &'a Worker> + use<'a> {
         let (state, liveness) = (self.state, self.liveness);
+        let shortage = state.shortage_of(job, task);
         let runners = liveness.reliance(state).runners(Occasion::Now);
         runners.filter(move |other| {
-            other.id != holder && liveness.get(other).is_some() && suits(state, other, job, task)
+            other.id != holder
+                && liveness.get(other).is_some()
+                && suits(state, other, job, task)
+                && shortage.is_none_or(|(kind, lacked_bytes)| other.size(kind) > lacked_bytes)
         })
     }
 
