@@ -67,8 +67,8 @@ pub const HEALTHY_PROBES_MAX: u8 = 2;
 pub const SEATS_CHANGING_MAX: usize = 16;
 /// Bytes of a master's address.
 pub const ADDRESS_BYTES_MAX: usize = 512;
-/// How many ids of jobs, datasets and registrations are skipped when a backup is restored. Far
-/// fewer can have been used since the backup was made.
+/// How many ids of jobs, datasets and registrations a restore skips if it cannot go by the clock.
+/// Far fewer can have been used since the backup was made.
 pub const NUMBERS_SKIPPED: u64 = 1_000_000;
 /// How many entries lie between two published chained hashes.
 pub const HASH_POINT_ENTRIES: u64 = 64;

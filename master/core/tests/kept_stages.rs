@@ -484,9 +484,22 @@ fn task_without_memory_moves_to_a_larger_worker_only_if_those_have_many_slots() 
         let mut query = Query::at_level(Level::V0_8);
         let small = format!("slots={small_slots} memory={}", small_slots * 100);
         query.run(&format!("register small {small}"));
-        query.run("register large slots=2 memory=2000");
+        query.run("register large slots=2 memory=2000 features=sql");
         query.plan(JOIN);
         query.report_from("worker-3", 0, "outdated", "memory: short");
         assert_eq!(query.active().stage().is_some(), keeps_plan);
     }
+}
+
+#[test]
+fn full_disk_in_the_last_stage_keeps_the_stages_that_have_run_early() {
+    let mut query = Query::at_level(Level::V0_8);
+    query.plan(JOIN);
+    for round in [1, 2, 0] {
+        query.report(round, "reduced", "blocks=10:1");
+    }
+    while query.view().failure.is_none() {
+        query.report(3, "failed", "disk-full");
+    }
+    assert_eq!(query.view().details.all::<DiscardedPlan>().count(), 0);
 }

@@ -39,6 +39,8 @@ impl Leader {
         reports: Vec<(AttemptId, Outcome, RunReport)>,
     ) -> Result<Vec<Verdict>, LeaderError> {
         self.hear(worker)?;
+        let arrived = reports.iter().map(|(attempt, _, _)| *attempt);
+        self.health.watch().note_arrival(worker, arrived);
         let mut verdicts = Vec::with_capacity(reports.len());
         let mut attempts = Vec::with_capacity(reports.len());
         let mut commands = Vec::with_capacity(reports.len());
@@ -102,6 +104,9 @@ impl Leader {
         seal: Option<(Outcome, RunReport)>,
     ) -> Result<(), LeaderError> {
         self.hear(worker)?;
+        self.health
+            .watch()
+            .note_arrival(worker, std::iter::once(attempt));
         if self.is_sealed(worker, attempt) {
             return Ok(());
         }

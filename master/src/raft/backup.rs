@@ -372,10 +372,7 @@ fn first_entry(state: &State) -> Proposal {
         proposed_at_ms: state.now_ms(),
         term: state.term(),
         age_ms: state.age_ms(),
-        commands: vec![
-            SeatCommand::BeginAnew.into(),
-            SeatCommand::SkipIds { time_ms }.into(),
-        ],
+        commands: vec![SeatCommand::Restore { time_ms }.into()],
         callers: BTreeMap::new(),
     }
 }

@@ -13,6 +13,7 @@ pub struct JobOrigin {
     /// In milliseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub submitted_at_ms: u64,
+    // Release 0.7.0 has used tag 2.
 }
 
 impl Detail for JobOrigin {

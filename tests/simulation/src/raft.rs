@@ -247,10 +247,7 @@ impl World {
                 proposed_at_ms: state.now_ms(),
                 term: state.term(),
                 age_ms: state.age_ms(),
-                commands: vec![
-                    SeatCommand::BeginAnew.into(),
-                    SeatCommand::SkipIds { time_ms }.into(),
-                ],
+                commands: vec![SeatCommand::Restore { time_ms }.into()],
                 callers: BTreeMap::new(),
             },
             sent_at_ms: self.env.now_ms,

@@ -180,7 +180,8 @@ impl Held {
             .collect()
     }
 
-    /// Forgets those of these attempts that have finished, without reporting them.
+    /// Forgets those of these attempts that have finished, without reporting them. Their files stay
+    /// for the end of their job, because only a verdict proves that nobody uses them.
     pub(crate) fn drop_reports(&mut self, attempts: &[AttemptId]) {
         let finished = self
             .unreported

@@ -166,7 +166,7 @@ impl Session {
             Err(end) = self.report_blocks(registration) => end,
             Err(end) = self.report_lost_blocks(registration) => end,
             never = self.watch_leader() => match never {},
-            never = self.peers.run(|| !self.attempts.read(crate::held::Held::is_empty)) => match never {},
+            never = self.peers.run(|| self.is_busy()) => match never {},
         }
     }
 
@@ -241,6 +241,10 @@ impl Session {
             }
             tracing::warn!("this worker takes no work until its disk answers");
         }
+    }
+
+    fn is_busy(&self) -> bool {
+        !self.attempts.read(crate::held::Held::is_empty)
     }
 
     /// Calls one of the leader's services. The deadline applies on this side and is also sent to

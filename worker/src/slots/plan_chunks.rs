@@ -57,7 +57,7 @@ pub(super) async fn send_chunk(
             match answer {
                 Ok(_accepted) => return Ok(()),
                 Err(error) if is_stale(&error) => return Err(Fault::Stopped),
-                // There was no leader, or it was busy for the whole budget: try again.
+                // There was no leader, or it was busy: try again.
                 Err(error) if is_temporary(&error) => {}
                 Err(error) => return Err(refused_chunk(grant.attempt, &error)),
             }

@@ -158,7 +158,8 @@ enum IfExists {
 struct FirstPlan {
     /// `None` if there was no table.
     version: Option<u64>,
-    /// The job's transaction id. It is 0, unless an earlier job has had the same number.
+    /// The job's transaction id. It is 0, unless two restores by an older release have given
+    /// an earlier job the same number.
     commits: i64,
 }
 

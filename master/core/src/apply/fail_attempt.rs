@@ -78,7 +78,7 @@ pub(super) fn take_failure(
             Charge::Lacked(kind)
         }
         Some(Shortage::Disk) => {
-            early = early_queries(context.state);
+            early = early_queries(context.state, attempt.task);
             if early.is_empty() {
                 charge
             } else {

@@ -17,10 +17,9 @@ use super::append_blocks::known_holders;
 use super::disk_limit::enforce_after_part;
 use super::effects::{
     LogOf, Lost, accept, begin_early_stages, charge_loss, end_job, end_stage, end_work, input_of,
-    keep_log, known_reason, lose_segments, may_plan_maps_again, note_run, plan_again,
-    plan_maps_again, release, reset_reduces, supersedes,
+    is_out_of_order, keep_log, known_reason, lose_segments, may_plan_maps_again, note_run,
+    plan_again, plan_in_order, plan_maps_again, release, reset_reduces, supersedes,
 };
-use super::effects::{has_run_early, plan_in_order};
 use super::fail_attempt::{Charge, fail, tail, take_failure};
 use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
 use super::finish_close::{CloseResult, check_blocks, finish_close};
@@ -404,7 +403,7 @@ pub(super) fn outdate(
         }
     } else if known == ReplanReason::DiskFull
         && context.state.level >= Level::V0_8
-        && job.is_some_and(has_run_early)
+        && job.is_some_and(is_out_of_order)
     {
         plan_in_order(context, attempt.job());
     } else {

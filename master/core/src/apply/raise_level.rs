@@ -21,8 +21,9 @@ pub(super) fn apply(context: &mut Context<'_>, term: u64, to: Level) -> Result<R
     if before < Level::V0_7 && state.level >= Level::V0_7 {
         schedules::note_upgrade(state);
     }
-    // An older release has given two restores of one backup the same job numbers.
-    let is_restored = state.last_epoch >= NUMBERS_SKIPPED;
+    // An older release has given two restores of one backup the same job numbers. Only a restore
+    // skips so many terms.
+    let is_restored = term >= NUMBERS_SKIPPED;
     if before < Level::V0_8 && state.level >= Level::V0_8 && is_restored {
         state.last_job = state.last_job.max(state.now_ms);
     }

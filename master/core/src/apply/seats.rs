@@ -7,8 +7,8 @@ use vivat_shared::ids::{JobId, Seat, WorkerEpoch};
 use vivat_shared::job::OutputLocation;
 use vivat_shared::view::JobState;
 
-use super::Context;
 use super::effects::expire;
+use super::{Context, skip_ids};
 use crate::command::{Rejection, Reply, SeatChange, SeatCommand};
 use crate::level::Level;
 use crate::limits::{ADDRESS_BYTES_MAX, NUMBERS_SKIPPED, SEATS_CHANGING_MAX};
@@ -23,10 +23,12 @@ pub(super) fn apply(context: &mut Context<'_>, command: &SeatCommand) -> Result<
         } => want(context, *seat, before.as_ref(), after.as_ref()),
         SeatCommand::BeginAnew => {
             begin_anew(context);
+            skip_ids::skip_count(context.state, NUMBERS_SKIPPED);
             Ok(Reply::Done)
         }
-        SeatCommand::SkipIds { time_ms } => {
-            super::skip_ids::apply(context.state, *time_ms);
+        SeatCommand::Restore { time_ms } => {
+            begin_anew(context);
+            skip_ids::skip_to_time(context.state, *time_ms);
             Ok(Reply::Done)
         }
     }
@@ -73,11 +75,6 @@ fn begin_anew(context: &mut Context<'_>) {
         expire(context, worker, "the masters come from a backup", &[]);
     }
     let state = &mut *context.state;
-    // Files that were written after the backup still contain the ids of their jobs and datasets.
-    // New jobs and datasets must not get the same ids.
-    state.last_job += NUMBERS_SKIPPED;
-    state.last_epoch += NUMBERS_SKIPPED;
-    state.directory.skip(NUMBERS_SKIPPED);
     // This rule is newer than that level. No log has this command: a restore applies it offline.
     if state.level >= Level::V0_5 {
         mark_restored_jobs(state);

@@ -5,16 +5,16 @@
 //! | memory | a leaner plan exists, but much larger workers have many slots | it moves there |
 //! | memory | a leaner plan exists | the query is planned again |
 //! | memory or disk | its job would fail, and a worker has more | it moves there |
-//! | disk | its job would fail, and queries have run stages early | they begin again, in order |
+//! | disk | its job would fail, and queries are running stages early | they begin again, in order |
 
 use vivat_shared::cause::FailureCause;
 use vivat_shared::details::{Details, MemoryShortage};
 use vivat_shared::ids::{JobId, TaskId, WorkerId};
 use vivat_shared::settings::HOURS_LABEL;
 
-use super::effects::has_run_early;
+use super::effects::is_out_of_order;
 use crate::level::Level;
-use crate::scheduler::suits;
+use crate::scheduler::could_take;
 use crate::state::{Job, Occasion, Shortage, State, Worker};
 
 /// Tasks move to larger workers instead of a leaner plan if those have this part of all slots.
@@ -47,8 +47,12 @@ pub(super) fn has_larger_worker(
     let Some(job) = state.job(task.round.job) else {
         return false;
     };
-    let lacked_bytes = lacked_bytes(state, job, task, worker, kind);
-    runners(state, job, task).any(|other| other.size(kind) > lacked_bytes)
+    let own_bytes = state.worker(worker).map_or(0, |worker| worker.size(kind));
+    let lacked_bytes = match state.shortage_of(job, task) {
+        Some((earlier, bytes)) if earlier == kind => own_bytes.max(bytes),
+        Some(_) | None => own_bytes,
+    };
+    could_take(state, job, task).any(|other| other.size(kind) > lacked_bytes)
 }
 
 /// Returns true if a task that has asked for a leaner plan should move to a larger worker instead.
@@ -56,36 +60,33 @@ pub(super) fn prefers_larger_worker(state: &State, task: TaskId, worker: WorkerI
     let Some(job) = state.job(task.round.job) else {
         return false;
     };
+    // The task has moved once, and that has not helped.
+    if state.shortage_of(job, task).is_some() {
+        return false;
+    }
     let kind = Shortage::SlotMemory;
-    let lacked_bytes = lacked_bytes(state, job, task, worker, kind);
+    let lacked_bytes = state.worker(worker).map_or(0, |worker| worker.size(kind));
     // A worker with hours might keep the task waiting for a day.
     let is_large = |other: &&Worker| {
         other.size(kind) / 2 >= lacked_bytes.max(1) && !other.info.labels.contains_key(HOURS_LABEL)
     };
     let slots = |worker: &Worker| u64::from(worker.info.slots);
-    let large_slots: u64 = runners(state, job, task).filter(is_large).map(slots).sum();
+    let large_slots: u64 = could_take(state, job, task)
+        .filter(is_large)
+        .map(slots)
+        .sum();
     let all_slots: u64 = state.reliance().runners(Occasion::Later).map(slots).sum();
     state.level >= Level::V0_8 && large_slots > 0 && large_slots * LARGE_SLOTS_DIVISOR >= all_slots
 }
 
-/// Returns the queries whose early stages may have taken the room on the disks.
-pub(super) fn early_queries(state: &State) -> Vec<JobId> {
+/// Returns the queries whose early stages may have taken the room that a task has lacked. Those of
+/// other jobs count only if the task writes blocks: else the folder of its output may be full.
+pub(super) fn early_queries(state: &State, task: TaskId) -> Vec<JobId> {
+    let active = state.job(task.round.job).and_then(Job::active);
+    let open = active.and_then(|active| active.open_round(task.round));
+    let writes_blocks = open.is_some_and(|open| open.output.is_some());
     let jobs = state.active.iter().filter_map(|id| state.job(*id));
-    jobs.filter(|job| has_run_early(job))
+    jobs.filter(|job| (writes_blocks || job.id == task.round.job) && is_out_of_order(job))
         .map(|job| job.id)
         .collect()
-}
-
-fn runners<'s>(state: &'s State, job: &'s Job, task: TaskId) -> impl Iterator<Item = &'s Worker> {
-    let workers = state.reliance().runners(Occasion::Later);
-    workers.filter(move |other| suits(state, other, job, task))
-}
-
-/// Returns the most that has been too little for a task, here or on earlier workers.
-fn lacked_bytes(state: &State, job: &Job, task: TaskId, worker: WorkerId, kind: Shortage) -> u64 {
-    let own = state.worker(worker).map_or(0, |worker| worker.size(kind));
-    match state.shortage_of(job, task) {
-        Some((earlier, bytes)) if earlier == kind => own.max(bytes),
-        Some(_) | None => own,
-    }
 }

@@ -1,4 +1,4 @@
-//! `SkipIds`: keeps a restored cluster from using an id again that its backup does not know.
+//! Keeps a restored cluster from using an id again that its backup does not know.
 //!
 //! Files, tables and caches have the ids of forgotten jobs, datasets and attempts. One backup may
 //! be restored several times, and only the clock tells those restores apart. So ids continue at the
@@ -11,6 +11,8 @@
 
 use vivat_shared::ids::JobId;
 
+use super::effects::keep_rows;
+use crate::limits::NUMBERS_SKIPPED;
 use crate::state::{Job, Life, State};
 
 /// Workers' numbers count the seconds since the start of 2026, to stay short.
@@ -22,7 +24,19 @@ const ATTEMPTS_CYCLE: u64 = 8_192;
 /// Each attempt takes longer than this, from its grant to the next.
 const ATTEMPT_MS: u64 = 16;
 
-pub(super) fn apply(state: &mut State, time_ms: u64) {
+/// Skips so many ids of jobs, epochs and datasets.
+pub(super) fn skip_count(state: &mut State, count: u64) {
+    state.last_job += count;
+    state.last_epoch += count;
+    state.directory.skip(count);
+}
+
+/// Lets all ids continue at a time, in milliseconds since 1970.
+pub(super) fn skip_to_time(state: &mut State, time_ms: u64) {
+    // If the clock is behind an earlier restore, it still makes two restores differ.
+    if state.last_job.max(state.last_epoch) >= time_ms || state.directory.has_reached(time_ms) {
+        skip_count(state, NUMBERS_SKIPPED + time_ms % NUMBERS_SKIPPED);
+    }
     state.last_job = state.last_job.max(time_ms);
     state.last_epoch = state.last_epoch.max(time_ms);
     state.directory.skip_up_to(time_ms);
@@ -36,6 +50,8 @@ pub(super) fn apply(state: &mut State, time_ms: u64) {
     let may_run = |job: &&Job| job.active().is_some() || job.resume().is_some();
     let jobs: Vec<JobId> = state.jobs().filter(may_run).map(|job| job.id).collect();
     for id in jobs {
+        // A table shows no attempt from before its first number.
+        keep_rows(state, id);
         if let Some(job) = state.job_mut(id) {
             skip_attempts(job, count);
         }

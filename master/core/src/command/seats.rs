@@ -20,12 +20,11 @@ pub enum SeatCommand {
         /// The new plan; `None` to keep the seat as it is.
         after: Option<SeatChange>,
     },
+    /// [`Self::Restore`], as it was up to release 0.7.0: it skips a fixed count of ids.
+    BeginAnew,
     /// The first command after a backup was restored. What happened after the backup is lost:
     /// workers must register again, and ids that may have been used since are skipped.
-    BeginAnew,
-    /// Follows [`Self::BeginAnew`], and also skips the ids that an earlier restore of the same
-    /// backup may have used.
-    SkipIds {
+    Restore {
         /// The time of the restore, in milliseconds since 1970.
         time_ms: u64,
     },

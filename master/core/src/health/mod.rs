@@ -242,6 +242,13 @@ impl Watch {
         seen.checks = checks;
     }
 
+    /// Records that the reports or pieces of plans of these attempts have reached the leader.
+    pub fn note_arrival(&mut self, worker: WorkerEpoch, attempts: impl Iterator<Item = AttemptId>) {
+        if let Some(seen) = self.seen_mut(worker) {
+            attempts.for_each(|attempt| seen.transits.note_arrival(attempt));
+        }
+    }
+
     /// Records that an attempt was accepted. That ends a trial, and proves the stalls of its task
     /// against their workers, unless this attempt has stalled, too.
     pub fn note_accepted(&mut self, attempt: AttemptId, worker: WorkerEpoch) {

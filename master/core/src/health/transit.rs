@@ -4,8 +4,9 @@
 //! report in vain. Neither side's timeouts end that, because both just try again. So the leader
 //! keeps the deadline itself, and recalls the attempt through the log.
 //!
-//! A grant may arrive at the last moment. If its work must not happen twice, the leader first stops
-//! sending it, and waits until no answer with it can be on the way.
+//! Work that should not happen twice is recalled later. Its grant may arrive at the last moment, so
+//! the leader first stops sending that, and waits until no answer with it can be on the way. Its
+//! report may only be stuck behind a large one, which the worker drops in the meantime.
 
 use std::collections::BTreeMap;
 
@@ -67,6 +68,11 @@ impl Transits {
         self.heard_ms = age_ms;
     }
 
+    /// Records that a call has arrived. If its answer is late, that is not the link's fault.
+    pub(super) fn note_arrival(&mut self, attempt: AttemptId) {
+        self.attempts.remove(&attempt);
+    }
+
     /// Returns the attempts that have missed the deadline, and how long each has waited.
     pub(super) fn overdue(&self) -> impl Iterator<Item = (AttemptId, Stillness)> {
         self.attempts.iter().filter_map(|(attempt, transit)| {
@@ -96,7 +102,7 @@ impl Transits {
         for (attempt, transit) in &mut self.attempts {
             if !wanted.contains(attempt) {
                 transit.withheld_since_ms = None;
-            } else if transit.message == Message::Call || may_run_twice(state, *attempt) {
+            } else if may_run_twice(state, *attempt) {
                 due.push(*attempt);
             } else {
                 let since_ms = *transit.withheld_since_ms.get_or_insert(age_ms);

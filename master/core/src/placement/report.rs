@@ -273,7 +273,10 @@ mod tests {
     fn blocks_that_are_newer_than_a_restored_backup_stay_until_somebody_gives_them_up() {
         let mut state = world(&["a"]);
         let old = dataset(&mut state, "x", 1, &[&[1]]);
-        run(&mut state, SeatCommand::BeginAnew.into());
+        run(
+            &mut state,
+            SeatCommand::Restore { time_ms: 1_000_000 }.into(),
+        );
         let late = block(DatasetId(old.0 + 1), 0);
         assert_eq!(report(&state, 1, &[late]).unknown, [late.id]);
         let raise = Command::RaiseLevel {

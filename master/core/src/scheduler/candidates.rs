@@ -126,9 +126,7 @@ impl Candidates {
     ) -> Option<usize> {
         let (state, liveness) = (capacities.state, capacities.liveness);
         let eligible = self.eligible.iter().map(|&at| capacities.worker(at));
-        let doubted = self.doubted.iter().map(|&at| capacities.worker(at));
-        let all = eligible.clone().chain(doubted);
-        let awaited = large_enough(state, liveness, want.job, want.task, all)
+        let awaited = large_enough(state, liveness, want.job, want.task)
             .or_else(|| best_witnesses(state, liveness, want.job, want.task, eligible));
         if let Some(awaited) = awaited {
             let awaited: BTreeSet<WorkerId> = awaited.iter().map(|worker| worker.id).collect();
@@ -185,6 +183,13 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     narrow(&mut permitting, |at| {
         !still.has_slow_link(capacities.worker(at).id)
     });
+    // A notification has few tries, and is no test for a worker on trial.
+    if want.task.kind == TaskKind::Notify {
+        let health = capacities.state.health();
+        narrow(&mut permitting, |at| {
+            health.get(capacities.worker(at).id).is_none()
+        });
+    }
     if !permitting.is_empty() {
         return permitting;
     }

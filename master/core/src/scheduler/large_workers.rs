@@ -5,26 +5,38 @@ use vivat_shared::ids::TaskId;
 
 use super::LivenessView;
 use super::candidates::narrow;
-use super::second_opinion::{asks_for_no_tasks, is_doubted};
-use crate::state::{Job, State, Worker};
+use super::permission::suits;
+use super::second_opinion::is_doubted;
+use crate::state::{Job, Occasion, State, Worker};
 
-/// Returns those of the `workers` that have twice as much as was too little, or else the largest.
-/// So a few tries reach the largest of many sizes. `None` if the task has lacked nothing, or if no
-/// worker is larger.
-pub(crate) fn large_enough<'w>(
-    state: &State,
-    liveness: &LivenessView,
-    job: &Job,
+/// Returns the workers that could take a task from one that is too small, as far as the log knows.
+/// `apply` moves a task only if one of these is larger, so the scheduler must choose among them.
+pub(crate) fn could_take<'s>(
+    state: &'s State,
+    job: &'s Job,
     task: TaskId,
-    workers: impl Iterator<Item = &'w Worker>,
-) -> Option<Vec<&'w Worker>> {
+) -> impl Iterator<Item = &'s Worker> {
+    let workers = state.reliance().runners(Occasion::Later);
+    workers.filter(move |worker| suits(state, worker, job, task))
+}
+
+/// Returns the workers that have twice as much as was too little, or else the largest. So a few
+/// tries reach the largest of many sizes. `None` if the task has lacked nothing, or if no worker is
+/// larger.
+pub(crate) fn large_enough<'s>(
+    state: &'s State,
+    liveness: &LivenessView,
+    job: &'s Job,
+    task: TaskId,
+) -> Option<Vec<&'s Worker>> {
     let (kind, lacked_bytes) = state.shortage_of(job, task)?;
-    let mut larger: Vec<&Worker> = workers
+    let mut larger: Vec<&Worker> = could_take(state, job, task)
         .filter(|worker| worker.size(kind) > lacked_bytes)
         .collect();
     narrow(&mut larger, |worker| !is_doubted(job, worker.id));
     narrow(&mut larger, |worker| {
-        !liveness.still.has_stall(worker.id) && !asks_for_no_tasks(state, liveness, worker)
+        let would_run = liveness.reliance(state).would_run(worker, Occasion::Now);
+        would_run.is_ok() && !liveness.still.has_stall(worker.id)
     });
     let largest_bytes = larger.iter().map(|worker| worker.size(kind)).max()?;
     let wanted_bytes = largest_bytes.min(lacked_bytes.saturating_mul(2));

@@ -21,6 +21,7 @@ use vivat_shared::ids::{AttemptId, TaskId, TaskKind, WorkerEpoch, WorkerId};
 
 use super::LivenessView;
 use super::capacity::trial_tasks_left;
+use super::large_workers::large_enough;
 use super::permission::suits;
 use super::second_opinion::{avoided, awaits_opinion};
 use crate::command::Grant;
@@ -315,13 +316,17 @@ impl<'a> RescueRun<'a> {
         holder: WorkerId,
     ) -> impl Iterator<Item = &'a Worker> + use<'a> {
         let (state, liveness) = (self.state, self.liveness);
+        // A worker that was too small gets one more try, which may lead to a leaner plan.
+        let table = job.active().and_then(|active| active.table(task));
+        let needs_large = table.is_some_and(|table| table.shortages(task.index).count() > 1)
+            && large_enough(state, liveness, job, task).is_some();
         let shortage = state.shortage_of(job, task);
         let runners = liveness.reliance(state).runners(Occasion::Now);
         runners.filter(move |other| {
             other.id != holder
                 && liveness.get(other).is_some()
                 && suits(state, other, job, task)
-                && shortage.is_none_or(|(kind, lacked_bytes)| other.size(kind) > lacked_bytes)
+                && !(needs_large && shortage.is_some_and(|(kind, bytes)| other.size(kind) <= bytes))
         })
     }
 

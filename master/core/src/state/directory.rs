@@ -192,6 +192,11 @@ impl Directory {
         self.skipped.push(first..=self.last);
     }
 
+    /// Returns true if this id has been used or skipped.
+    pub(crate) fn has_reached(&self, number: u64) -> bool {
+        number <= self.last
+    }
+
     /// Skips all ids up to this number.
     pub(crate) fn skip_up_to(&mut self, number: u64) {
         if number > self.last {

@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use vivat_shared::attempt::{Metric, Metrics, PartOutput, counters};
+use vivat_shared::compat;
 use vivat_shared::ids::{DatasetId, RoundId, TaskKind};
 use vivat_shared::limits::OPERATORS_BYTES_MAX;
-use vivat_shared::stage::{PlanIdentity, StageOutline, StageSpec, StagedPlan, metrics};
+use vivat_shared::stage::{
+    PlanIdentity, ReplanReason, StageOutline, StageSpec, StagedPlan, metrics,
+};
 use vivat_shared::view::{RELEASE_LABEL, RoundView};
 
 use super::job::{Active, Job, StoredBroadcast};
@@ -70,6 +73,12 @@ impl PartialEq for PlanRelease {
 impl Eq for PlanRelease {}
 
 impl Stages {
+    /// Returns true if a full disk has ended the early stages of this step.
+    pub(crate) fn runs_in_order(&self) -> bool {
+        self.reasons
+            .contains(&compat::replan_text(&ReplanReason::EarlyStages))
+    }
+
     /// Returns true if the only stage reads the inputs for the next plan.
     #[must_use]
     pub fn is_survey(&self) -> bool {

@@ -310,7 +310,7 @@ impl TaskTable {
     }
 
     /// Returns the workers that were too small for a task, with what it lacked there.
-    pub(super) fn shortages(&self, index: u32) -> impl Iterator<Item = (WorkerId, Shortage)> + '_ {
+    pub(crate) fn shortages(&self, index: u32) -> impl Iterator<Item = (WorkerId, Shortage)> + '_ {
         let lost = self.lost_attempts.get(&index).into_iter().flatten();
         lost.filter_map(|attempt| match attempt.loss {
             AttemptLoss::Lacked(kind) => Some((attempt.worker, kind)),

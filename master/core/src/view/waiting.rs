@@ -317,7 +317,7 @@ fn unmet(
     let spare = accepting()
         .any(|worker| is_trusted(worker) && !is_avoided(worker) && !rests(reliance, worker));
     let trusted = || accepting().filter(|worker| is_trusted(worker));
-    let awaited = large_enough(state, liveness, job, next, trusted())
+    let awaited = large_enough(state, liveness, job, next)
         .or_else(|| best_witnesses(state, liveness, job, next, trusted()));
     let open = |worker: &Worker| match &awaited {
         Some(awaited) => awaited.iter().any(|other| other.id == worker.id),

@@ -31,6 +31,10 @@ pub fn command(words: &Words<'_>, state: &State) -> Option<Command> {
             }),
         }),
         "settle" => None,
+        "restore-at" => {
+            let time_ms = words.parse(1);
+            return Some(SeatCommand::Restore { time_ms }.into());
+        }
         "begin-anew" => return Some(SeatCommand::BeginAnew.into()),
         _ => return None,
     };

@@ -93,6 +93,10 @@ struct Seen {
     touched: BTreeMap<DatasetId, Instant>,
     /// The workers in the pipelines of each open dataset. Blocks may be on their way to them.
     placed: BTreeMap<DatasetId, BTreeSet<WorkerId>>,
+    /// The datasets that were open when this leader began, and the workers of that time. Nobody
+    /// knows where blocks of those were placed, so any of these may be about to get one.
+    inherited: BTreeSet<DatasetId>,
+    earlier_workers: Vec<WorkerId>,
     /// When the client of an upload without a job last called, or this leader first saw it.
     renewed: BTreeMap<DatasetId, Instant>,
     running_parts: running_parts::RunningParts,
@@ -142,13 +146,11 @@ pub struct PlaceRequest {
 }
 
 impl DatasetTracker {
-    /// Begins with the datasets that earlier leaders have opened. Nobody knows where they have
-    /// placed blocks that are still on their way, so any worker may be about to get one.
+    /// Begins with the datasets that earlier leaders have opened.
     pub(super) fn new(state: &State) -> Self {
-        let workers: BTreeSet<WorkerId> = state.workers().map(|worker| worker.id).collect();
-        let open = state.directory().open();
         let seen = Seen {
-            placed: open.map(|dataset| (dataset, workers.clone())).collect(),
+            inherited: state.directory().open().collect(),
+            earlier_workers: state.workers().map(|worker| worker.id).collect(),
             ..Seen::default()
         };
         Self {
@@ -374,6 +376,11 @@ impl Leader {
             .flatten()
         {
             *counts.entry(*worker).or_default() += 1;
+        }
+        if open.iter().any(|dataset| seen.inherited.contains(dataset)) {
+            for worker in &seen.earlier_workers {
+                counts.entry(*worker).or_insert(1);
+            }
         }
         counts
     }

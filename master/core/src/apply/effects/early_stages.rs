@@ -87,10 +87,7 @@ fn has_room_for_early_stages(state: &State, job: &Job, current: u32) -> bool {
     let Some(stages) = job.active().map(|active| &active.stages) else {
         return false;
     };
-    if stages
-        .reasons
-        .contains(&compat::replan_text(&ReplanReason::EarlyStages))
-    {
+    if stages.runs_in_order() {
         return false;
     }
     let outputs = stages.written.range(current..);
@@ -109,19 +106,17 @@ fn has_room_for_early_stages(state: &State, job: &Job, current: u32) -> bool {
     disk_bytes == 0 || waiting_bytes < disk_bytes / EARLY_DISK_DIVISOR
 }
 
-/// Returns true if a query may need more disk than with its stages in order: its plan has begun one
-/// early, or has kept such a stage of an earlier plan.
-pub(in crate::apply) fn has_run_early(job: &Job) -> bool {
+/// Returns true if a query may need more disk now than with its stages in order: one has begun
+/// before its turn, or an earlier plan has left the output of a later one.
+pub(in crate::apply) fn is_out_of_order(job: &Job) -> bool {
     let Some(active) = job.active() else {
         return false;
     };
     let stages = &active.stages;
-    let is_in_order = stages
-        .reasons
-        .contains(&compat::replan_text(&ReplanReason::EarlyStages));
     active.stage().is_some_and(|(current, _)| {
+        let has_early_stage = stages.last_early_round >= active.round().id.round.max(1);
         let has_later_output = stages.written.range(current..).next().is_some();
-        !is_in_order && (stages.last_early_round > 0 || has_later_output)
+        !stages.runs_in_order() && (has_early_stage || has_later_output)
     })
 }
 

@@ -21,10 +21,10 @@ mod workers;
 pub(super) use attempts::{
     Lost, accept, charge_loss, crash_failure, input_of, lose_map, release, revoke,
 };
-pub(super) use early_stages::{begin_early_stages, has_run_early, plan_in_order};
+pub(super) use early_stages::{begin_early_stages, is_out_of_order, plan_in_order};
 pub(super) use ending::end_job;
 pub(super) use guesses::{may_plan_maps_again, plan_maps_again};
-pub(super) use history::note_run;
+pub(super) use history::{keep_rows, note_run};
 pub(super) use kept_stages::{drop_kept_stages, reuse_stages};
 pub(super) use logs::{LogOf, forget_kept, keep_log};
 pub(super) use notices::{NoticeOutcome, drop_notice, end_try, owe};

@@ -218,16 +218,10 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, round: RoundId, re
         return;
     };
     // A query in order must have as many plans as one that never ran otherwise.
-    let in_order = compat::replan_text(&ReplanReason::EarlyStages);
-    let plans = active
-        .stages
-        .reasons
-        .iter()
-        .filter(|earlier| **earlier != in_order)
-        .count();
-    if (plans >= PLANS_DISCARDED_MAX && reason != in_order)
-        || job.numbers.max(active.highest_number()) > RETRY_NUMBER_MAX
-    {
+    let known = known_reason(context.state, reason);
+    let plans = active.stages.reasons.len() - usize::from(active.stages.runs_in_order());
+    let has_no_plan_left = plans >= PLANS_DISCARDED_MAX && known != ReplanReason::EarlyStages;
+    if has_no_plan_left || job.numbers.max(active.highest_number()) > RETRY_NUMBER_MAX {
         let detail = format!("{} plans were discarded, the last for {reason}", plans + 1);
         fail_job(context, id, FailureCause::Program { detail });
         return;
@@ -238,7 +232,6 @@ pub(in crate::apply) fn plan_again(context: &mut Context<'_>, round: RoundId, re
         .stages
         .in_round(round)
         .map_or(0, |(number, _)| number);
-    let known = known_reason(context.state, reason);
     let plan = DiscardedPlan::new(job.retries, round, stage, &known);
     give_up_early_details(context.state, id);
     if let Some(reported) = context.state.reported_mut(id) {
