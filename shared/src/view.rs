@@ -212,7 +212,7 @@ impl WaitReason {
                 "the job goes on by itself when the store answers, and fails after --outage-wait"
             }
             Self::Stalled => {
-                "check the mounts and the disk of the worker that `vivat job why` names, or stop it"
+                "check the mounts, disk and links of the task's worker, or add another worker"
             }
             Self::RunningLimit => {
                 "the next task begins when one ends; --max-running sets the limit"

@@ -103,6 +103,7 @@ mod secrets_commands;
 mod secrets_scheduling;
 mod sharing;
 mod short_jobs;
+mod sizes;
 mod sizing;
 mod skipping;
 mod sort_jobs;

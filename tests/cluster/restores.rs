@@ -53,6 +53,17 @@ fn values(cluster: &Cluster, place: &str) -> String {
         .replace('\n', " ")
 }
 
+fn limit_slots(cluster: &Cluster, slots: &str) {
+    cluster.run(&["cluster", "limit", "--default", "--slots", slots]);
+}
+
+/// Waits until a job that has no slots is planned.
+fn await_plan(cluster: &Cluster, id: &str) {
+    await_true("the job is planned", || {
+        describe(&cluster.vivat(&["job", "why", id])).contains("OWNER_LIMIT")
+    });
+}
+
 fn assert_fails(cluster: &Cluster, id: &str, reason: &str) {
     let ended = cluster.vivat(&["job", "wait", id]);
     let text = describe(&ended);
@@ -133,10 +144,7 @@ fn jobs_of_a_backup_commit_once_and_new_ones_get_new_numbers() {
 #[test]
 fn restored_task_that_writes_other_bytes_meets_no_block_of_a_forgotten_attempt() {
     let mut cluster = Cluster::start(Shape::ONE_MASTER);
-    let limit = |cluster: &Cluster, slots: &str| {
-        cluster.run(&["cluster", "limit", "--default", "--slots", slots]);
-    };
-    limit(&cluster, "0");
+    limit_slots(&cluster, "0");
     let query = "select n, uuid() as u from range(300) t(n)";
     let line = [
         "sql",
@@ -148,20 +156,43 @@ fn restored_task_that_writes_other_bytes_meets_no_block_of_a_forgotten_attempt()
         "--detach",
     ];
     let id = cluster.submit_line(&line);
-    await_true("the job is planned", || {
-        describe(&cluster.vivat(&["job", "why", &id])).contains("OWNER_LIMIT")
-    });
+    await_plan(&cluster, &id);
     cluster.run(&["cluster", "snapshot", "save", BACKUP]);
 
     for _ in 0..2 {
-        limit(&cluster, "none");
+        limit_slots(&cluster, "none");
         cluster.await_success(&id);
         restore(&mut cluster);
     }
-    limit(&cluster, "none");
+    limit_slots(&cluster, "none");
     cluster.await_success(&id);
     let rows = cluster.run(&["sql", "select count(*) as n from 'vivat://ids'"]);
     assert_eq!(rows, b"n\n300\n");
+}
+
+#[test]
+fn restored_query_does_not_read_what_a_forgotten_run_of_its_stage_has_written() {
+    let mut cluster = Cluster::start(Shape::ONE_MASTER);
+    let keys: String = (0..3_000).map(|key| format!("{key}\n")).collect();
+    fs::write(cluster.path("t.csv"), format!("k\n{keys}")).expect("it is ours");
+    limit_slots(&cluster, "0");
+    let query = "select max(k) as k from (select k, uuid() as u from 't.csv') group by u";
+    let line = ["sql", query, "--split-size", "8KiB", "--reducers", "48"];
+    let id = cluster.submit_line(&[&line[..], &["--output", "vivat://keys", "--detach"]].concat());
+    await_plan(&cluster, &id);
+    cluster.run(&["cluster", "snapshot", "save", BACKUP]);
+    limit_slots(&cluster, "1");
+    await_true("the second stage has read the first", || {
+        let job = parse(&cluster.vivat(&["job", "show", &id, "-o", "json"]));
+        job["stages"][1]["tasks_done"].as_u64() > Some(0)
+    });
+
+    restore(&mut cluster);
+    limit_slots(&cluster, "none");
+    cluster.await_success(&id);
+
+    let count = "select count(*) as n, count(distinct k) as keys from 'vivat://keys'";
+    assert_eq!(cluster.run(&["sql", count]), b"n,keys\n3000,3000\n");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::path::Path;
 use vivat_shared::cause::{FailureCause, JobFailure};
 use vivat_shared::commands::{COMMAND_PROGRAM, EACH_PROGRAM};
 use vivat_shared::compat::MAY_BE_VISIBLE;
-use vivat_shared::details::DeltaVersion;
+use vivat_shared::details::{DeltaVersion, MemoryShortage};
 use vivat_shared::job::is_url;
 use vivat_shared::query::{RELOAD, RESTORE_VERSION, RETAIN_HOURS};
 use vivat_shared::view::{JobState, JobView};
@@ -61,6 +61,12 @@ pub fn hint(job: &JobView, failure: &JobFailure) -> String {
     }
     if crate::installation::error(&failure.cause).is_some() {
         return hint_of(&failure.cause);
+    }
+    let shortage = job.details.get::<MemoryShortage>();
+    if shortage.is_some_and(|shortage| shortage.is_of_command) {
+        return "give a worker more --command-memory: the task moves to it, unless its commands \
+                have --max-attempts 1"
+            .to_owned();
     }
     let of_sandbox = hint_of_sandbox(job, &failure.output_tail);
     if let Some(hint) = of_sandbox.or_else(|| hint_of_each(job, &failure.cause)) {

@@ -38,6 +38,9 @@ pub struct GrantTerms {
     /// Other workers could see the job's files, but none of them can be asked now.
     #[prost(bool, tag = "7")]
     pub lacks_witness: bool,
+    /// After a command's [`MemoryShortage`], the task would move to a worker that allows more.
+    #[prost(bool, tag = "8")]
+    pub has_larger_worker: bool,
 }
 
 impl Detail for GrantTerms {

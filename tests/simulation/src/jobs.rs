@@ -222,6 +222,9 @@ pub fn add_features(dice: &mut Prng, recipe: &Recipe, spec: &mut JobSpec) {
 
     let writes_folder = matches!(spec.output, OutputLocation::Directory { .. });
     let is_single = spec.steps.len() == 1 && Nature::of(spec) != Nature::Staged;
+    if recipe.has_fault(Fault::StopProcess) && dice.chance(300) {
+        spec.speculation = false;
+    }
     let has_sizes = recipe.has(Feature::Sizes);
     let is_query = Nature::of(spec) == Nature::Staged;
     if has_sizes && is_plain && dice.chance(300) {

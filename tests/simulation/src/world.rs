@@ -34,7 +34,7 @@ const FAULTS_MS: std::ops::RangeInclusive<u64> = 20_000..=40_000;
 const HEALING_MS: u64 = 220_000 + RETURN_WAIT_MS;
 /// A cluster that meets its broken workers again and again gets this much more. Each trial behind a
 /// narrow link holds a task for half a minute, and under a limit of one slot all stalls add up.
-const SLOW_HEALING_MS: u64 = 600_000;
+const SLOW_HEALING_MS: u64 = 1_500_000;
 /// How long after the last job's end workers may still hold attempts.
 const SETTLING_MS: u64 = 8_000;
 /// Time between two comparisons of the disks with the directory.

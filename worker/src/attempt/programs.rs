@@ -98,6 +98,11 @@ impl Programs {
         Ok(program)
     }
 
+    /// Returns the job of each program.
+    pub(super) fn jobs(&self) -> Vec<JobId> {
+        self.built.lock().keys().map(|(job, ..)| *job).collect()
+    }
+
     /// Removes and returns the programs of these jobs.
     pub(super) fn forget(&self, jobs: &[JobId]) -> Vec<Arc<BuiltProgram>> {
         self.built

@@ -140,6 +140,16 @@ impl Services {
     pub(crate) fn forget_jobs(&self, jobs: &[JobId]) -> Vec<Arc<BuiltProgram>> {
         self.masks.forget(jobs);
         self.downloads.forget(jobs);
+        self.drop_caches(jobs)
+    }
+
+    /// Drops what is cached for any job and can be made again, when a registration has ended.
+    /// Masters that come from a backup repeat stages, and fill their datasets with other blocks.
+    pub(crate) fn drop_all_caches(&self) -> Vec<Arc<BuiltProgram>> {
+        self.drop_caches(&[self.dir.jobs(), self.programs.jobs()].concat())
+    }
+
+    fn drop_caches(&self, jobs: &[JobId]) -> Vec<Arc<BuiltProgram>> {
         self.broadcasts.forget(jobs);
         self.block_lists.forget_ended(jobs);
         self.side_files.forget(jobs);

@@ -132,6 +132,9 @@ impl Session {
                     let unreported = self.attempts.read(|held| held.reports(usize::MAX).len());
                     let worker = registration.worker;
                     self.attempts.change(crate::held::Held::forget_all);
+                    let programs = self.services.drop_all_caches();
+                    // A new registration must not wait for a disk.
+                    drop(self.dir.threads().run(move || drop(programs)));
                     // The epoch may have ended because the worker has left. An error means that
                     // the worker is being stopped.
                     let mut leaving = self.leaving.clone();

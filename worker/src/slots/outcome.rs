@@ -1,6 +1,7 @@
 //! Turns the end of an attempt's work into its outcome, and records that.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use vivat_shared::attempt::{AttemptFailure, Outcome, Work};
 use vivat_shared::cause::{FailureCause, InputRange};
@@ -20,6 +21,9 @@ use crate::attempt::slot::Slot;
 use crate::attempt::{CAUSE_BYTES_MAX, Fault, clip};
 use crate::held::{Grant, StartedAttempt};
 use crate::outputs::cleanup::discard_output;
+
+/// More than the usual time between two heartbeats.
+const DELETION_TIME: Duration = Duration::from_millis(1_500);
 
 /// How the work of an attempt ended. The outer error is the message of a panic.
 pub(super) type Ended = Result<Result<Outcome, Fault>, String>;
@@ -55,6 +59,7 @@ impl Slots {
         tell_downloads(&self.services, &grant);
         keep_log(&self.services, &grant, log, &mut outcome);
         if let Outcome::Failed(failure) = &outcome {
+            self.await_deletions(&grant, &failure.cause);
             // The next pull must say so if the disk is full, or it would bring the next failure.
             self.services.dir.check_full();
             if log.has_lacked_memory() {
@@ -84,6 +89,17 @@ impl Slots {
         let wanted = self.attempts.change(|held| held.finish(&started, outcome));
         if !wanted || !produced {
             discard_output(&self.services, &grant);
+        }
+    }
+
+    /// Holds back the failure of a stage that has found the disk full. The outputs that earlier
+    /// stages have read are deleted only after a heartbeat, and the next attempt needs their room.
+    fn await_deletions(&self, grant: &Grant, cause: &FailureCause) {
+        let follows_stages =
+            matches!(grant.work, Work::Stage(_)) && grant.attempt.task.round.round > 0;
+        if follows_stages && matches!(cause, FailureCause::DiskFull { .. }) {
+            let pause = async { tokio::time::sleep(DELETION_TIME).await };
+            self.services.blocks.wait(pause, &grant.stopped);
         }
     }
 

@@ -71,7 +71,7 @@ pub(super) fn take_failure(
         None if may_be_read(context.state, attempt.task, cause) => Charge::Loss,
         None => Charge::Usual,
     };
-    let lacked = final_shortage(context.state, attempt, worker.worker, cause, run);
+    let lacked = decisive_shortage(context.state, attempt, worker.worker, cause, run);
     let mut early = Vec::new();
     let charge = match lacked {
         Some(kind) if has_larger_worker(context.state, attempt.task, worker.worker, kind) => {
@@ -103,8 +103,9 @@ pub(super) fn take_failure(
     Ok(())
 }
 
-/// Returns what an attempt has lacked, if that would end its job although the task may run again.
-fn final_shortage(
+/// Returns what an attempt has lacked, if its task may run again. A full disk first gets the usual
+/// attempts, because other tasks free their room.
+fn decisive_shortage(
     state: &State,
     attempt: AttemptId,
     worker: WorkerId,
@@ -113,10 +114,10 @@ fn final_shortage(
 ) -> Option<Shortage> {
     let kind = shortage(state, cause, &run.details)?;
     let job = state.job(attempt.job())?;
-    let ends_job = cause.is_final()
+    let is_decisive = kind != Shortage::Disk
         || is_last_attempt(job, attempt.task)
         || fills_disk_alone(state, attempt, worker, cause);
-    (ends_job && !must_not_repeat(job, attempt.task, run)).then_some(kind)
+    (is_decisive && !must_not_repeat(job, attempt.task, run)).then_some(kind)
 }
 
 /// Returns true if one more failure uses up the attempts of a task.

@@ -4,7 +4,8 @@
 //! |---|---|---|
 //! | memory | a leaner plan exists, but much larger workers have many slots | it moves there |
 //! | memory | a leaner plan exists | the query is planned again |
-//! | memory or disk | its job would fail, and a worker has more | it moves there |
+//! | memory | there is no leaner plan, and a worker has more | it moves there |
+//! | disk | its job would fail, and a worker has more | it moves there |
 //! | disk | its job would fail, and queries are running stages early | they begin again, in order |
 
 use vivat_shared::cause::FailureCause;
@@ -14,7 +15,7 @@ use vivat_shared::settings::HOURS_LABEL;
 
 use super::effects::is_out_of_order;
 use crate::level::Level;
-use crate::scheduler::could_take;
+use crate::scheduler::larger_workers;
 use crate::state::{Job, Occasion, Shortage, State, Worker};
 
 /// Tasks move to larger workers instead of a leaner plan if those have this part of all slots.
@@ -52,7 +53,8 @@ pub(super) fn has_larger_worker(
         Some((earlier, bytes)) if earlier == kind => own_bytes.max(bytes),
         Some(_) | None => own_bytes,
     };
-    could_take(state, job, task).any(|other| other.size(kind) > lacked_bytes)
+    let mut larger = larger_workers(state, job, task, kind, lacked_bytes);
+    larger.next().is_some()
 }
 
 /// Returns true if a task that has asked for a leaner plan should move to a larger worker instead.
@@ -71,7 +73,7 @@ pub(super) fn prefers_larger_worker(state: &State, task: TaskId, worker: WorkerI
         other.size(kind) / 2 >= lacked_bytes.max(1) && !other.info.labels.contains_key(HOURS_LABEL)
     };
     let slots = |worker: &Worker| u64::from(worker.info.slots);
-    let large_slots: u64 = could_take(state, job, task)
+    let large_slots: u64 = larger_workers(state, job, task, kind, lacked_bytes)
         .filter(is_large)
         .map(slots)
         .sum();

@@ -7,17 +7,19 @@ use super::LivenessView;
 use super::candidates::narrow;
 use super::permission::suits;
 use super::second_opinion::is_doubted;
-use crate::state::{Job, Occasion, State, Worker};
+use crate::state::{Job, Occasion, Shortage, State, Worker};
 
-/// Returns the workers that could take a task from one that is too small, as far as the log knows.
-/// `apply` moves a task only if one of these is larger, so the scheduler must choose among them.
-pub(crate) fn could_take<'s>(
+/// Returns the workers with more than `bytes` that could take a task, as far as the log knows.
+/// `apply` moves a task only if there is one, so the scheduler must choose among them.
+pub(crate) fn larger_workers<'s>(
     state: &'s State,
     job: &'s Job,
     task: TaskId,
+    kind: Shortage,
+    bytes: u64,
 ) -> impl Iterator<Item = &'s Worker> {
     let workers = state.reliance().runners(Occasion::Later);
-    workers.filter(move |worker| suits(state, worker, job, task))
+    workers.filter(move |worker| worker.size(kind) > bytes && suits(state, worker, job, task))
 }
 
 /// Returns the workers that have twice as much as was too little, or else the largest. So a few
@@ -30,9 +32,7 @@ pub(crate) fn large_enough<'s>(
     task: TaskId,
 ) -> Option<Vec<&'s Worker>> {
     let (kind, lacked_bytes) = state.shortage_of(job, task)?;
-    let mut larger: Vec<&Worker> = could_take(state, job, task)
-        .filter(|worker| worker.size(kind) > lacked_bytes)
-        .collect();
+    let mut larger = Vec::from_iter(larger_workers(state, job, task, kind, lacked_bytes));
     narrow(&mut larger, |worker| !is_doubted(job, worker.id));
     narrow(&mut larger, |worker| {
         let would_run = liveness.reliance(state).would_run(worker, Occasion::Now);

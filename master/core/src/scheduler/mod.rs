@@ -42,7 +42,7 @@ pub(crate) use input_availability::{
     InputAvailability, input_availability, missing_holders, retry_availability,
 };
 pub(crate) use large_tasks::awaits_several_slots;
-pub(crate) use large_workers::{could_take, large_enough};
+pub(crate) use large_workers::{large_enough, larger_workers};
 pub use last_turns::LastTurns;
 pub(crate) use locality::holders;
 pub use next_control::{grant_ahead, next_control};

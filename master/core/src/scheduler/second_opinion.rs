@@ -3,12 +3,15 @@
 use vivat_shared::details::GrantTerms;
 use vivat_shared::ids::{TaskId, TaskKind, WorkerId};
 use vivat_shared::job::StepKind;
-use vivat_shared::task_settings::outage_wait_ms;
+use vivat_shared::task_settings::{self, KEEP_GOING, outage_wait_ms};
 
 use super::LivenessView;
+use super::large_workers::larger_workers;
 use crate::level::Level;
 use crate::limits::OPINION_WAIT_MS;
-use crate::state::{Active, Claim, Job, Objection, Occasion, State, Worker, others_to_ask};
+use crate::state::{
+    Active, Claim, Job, Objection, Occasion, Shortage, State, Worker, others_to_ask,
+};
 
 /// Returns the workers on which the next attempt of a task should not run.
 pub(crate) fn avoided(active: &Active, task: TaskId) -> Vec<WorkerId> {
@@ -95,7 +98,17 @@ pub(crate) fn grant_terms(
             Vec::new()
         },
         lacks_witness: is_plan && !asks_others && state.workers().any(could_look),
+        has_larger_worker: task_settings::has(step, KEEP_GOING)
+            && has_more_command_memory(state, job, task, worker),
     })
+}
+
+/// Returns true if a task would move, because another worker allows its commands more memory.
+fn has_more_command_memory(state: &State, job: &Job, task: TaskId, worker: WorkerId) -> bool {
+    let kind = Shortage::CommandMemory;
+    let own_bytes = state.worker(worker).map_or(0, |worker| worker.size(kind));
+    let mut larger = larger_workers(state, job, task, kind, own_bytes);
+    state.level() >= Level::V0_8 && larger.next().is_some()
 }
 
 /// How little a worker's opinion is worth. The fields are in the order of their weight.

@@ -297,7 +297,7 @@ impl<'a> RescueRun<'a> {
         let moves = table.moved_from(task.index);
         let restarts = moves.filter(|from| *from == worker.worker).count();
         stillness.waits_for.is_none()
-            && may_have_backups(job, task)
+            && task.kind != TaskKind::Commit
             && others
                 .iter()
                 .all(|other| self.liveness.still.has_stall(other.id))

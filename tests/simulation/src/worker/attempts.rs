@@ -169,7 +169,7 @@ impl World {
         let running = held.find(|(attempt, held)| {
             matches!(held.phase, Phase::Running { .. })
                 && matches!(attempt.task.kind, TaskKind::Map | TaskKind::Reduce)
-                && held.spec.speculation
+                && Nature::of(&held.spec) != Nature::Command
                 && !self.outside.stopped.contains(&attempt.task)
         });
         if let Some((attempt, held)) = running {

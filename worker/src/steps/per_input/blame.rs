@@ -139,6 +139,9 @@ pub(super) fn cause_of_attempt(
             detail: outage.answer,
         });
     }
+    if terms.has_larger_worker && attempt.log.has_lacked_memory() {
+        return Some(cause.clone());
+    }
     if !terms.asks_others {
         return None;
     }
