@@ -72,6 +72,7 @@ mod model_jobs;
 #[cfg(feature = "wasm")]
 mod module_jobs;
 mod mrjob_jobs;
+mod narrow_links;
 mod notices;
 #[cfg(target_os = "linux")]
 mod old_kernels;

@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use crate::faults::await_true;
 use crate::harness::{Cluster, Shape, describe};
 
 fn without_workers() -> Cluster {
@@ -11,13 +10,6 @@ fn without_workers() -> Cluster {
         slots: 1,
         ..Shape::ONE_MASTER
     })
-}
-
-fn await_workers(cluster: &Cluster, count: usize) {
-    await_true("the workers have registered", || {
-        let names = cluster.run(&["node", "list", "-o", "name"]);
-        String::from_utf8_lossy(&names).lines().count() == count
-    });
 }
 
 #[test]
@@ -35,7 +27,7 @@ fn query_that_has_failed_on_a_small_worker_names_it_and_succeeds_beside_a_large_
     assert!(failed.contains("(job-1 on worker-"), "{failed}");
 
     cluster.add_worker_with(&["--memory", "1GiB"]);
-    await_workers(&cluster, 2);
+    cluster.await_status("both workers", |status| status.workers_live() == 2);
     assert_eq!(cluster.run(&line), b"n\n84000000\n");
 }
 
@@ -45,7 +37,7 @@ fn keep_going_leaves_out_no_input_that_a_larger_worker_can_run() {
     for memory in ["20MiB", "20MiB", "500MiB"] {
         cluster.add_worker_with(&["--command-memory", memory]);
     }
-    await_workers(&cluster, 3);
+    cluster.await_status("all workers", |status| status.workers_live() == 3);
     fs::create_dir(cluster.path("in")).expect("it is ours");
     for name in ["a", "b", "c"] {
         fs::write(cluster.path("in").join(name), name).expect("it is ours");

@@ -83,9 +83,12 @@ pub fn is_live(state: &State, worker: &Worker) -> bool {
 
 /// Returns true if a worker sees the paths of a job, and has announced the secret that it names.
 pub fn could_run(worker: &Worker, job: &Job) -> bool {
-    let is_elsewhere = |input: &InputPattern| matches!(&input.visibility, Visibility::Host(host) if *host != worker.info.host);
+    let own_host = Visibility::Host(worker.info.host.clone());
+    let sees = |input: &InputPattern| {
+        input.visibility == Visibility::Everyone || input.visibility == own_host
+    };
     let has_secret = worker.secrets().0.contains_key(SECRET);
-    !job.spec.inputs.iter().any(is_elsewhere) && (has_secret || !jobs::has(&job.spec, SECRETS))
+    job.spec.inputs.iter().all(sees) && (has_secret || !jobs::has(&job.spec, SECRETS))
 }
 
 pub fn is_lost(state: &State, worker: WorkerId) -> bool {

@@ -360,7 +360,10 @@ impl World {
             return false;
         }
         let ended_at_ms = *self.ended_at_ms.get_or_insert(self.env.now_ms);
-        let holds = self.machines.iter().any(Machine::is_busy);
+        let holds = self.machines.iter().any(|machine| {
+            // A report may repeat for as long as its link loses it.
+            machine.is_busy() && machine.faults.narrow_link.is_none()
+        });
         if holds && self.env.now_ms < ended_at_ms + SETTLING_MS {
             return false;
         }

@@ -24,6 +24,8 @@ use crate::outputs::cleanup::discard_output;
 
 /// More than the usual time between two heartbeats.
 const DELETION_TIME: Duration = Duration::from_millis(1_500);
+/// A full disk is no failure if this part of it is freed in that time.
+const FREED_DIVISOR: u64 = 16;
 
 /// How the work of an attempt ended. The outer error is the message of a panic.
 pub(super) type Ended = Result<Result<Outcome, Fault>, String>;
@@ -45,6 +47,10 @@ impl Slots {
                 Outcome::Killed
             }
             Ok(Err(Fault::Outdated(reason))) => outdated(&grant, &reason),
+            Ok(Err(Fault::Cause(FailureCause::DiskFull { .. }))) if self.gets_room(&grant) => {
+                grant.report.lock().kill_reason = Some(KillReason::DiskFull);
+                Outcome::Killed
+            }
             Ok(Err(Fault::Cause(cause))) => {
                 failed(&grant, log.secrets.mask_cause(cause), String::new())
             }
@@ -59,7 +65,6 @@ impl Slots {
         tell_downloads(&self.services, &grant);
         keep_log(&self.services, &grant, log, &mut outcome);
         if let Outcome::Failed(failure) = &outcome {
-            self.await_deletions(&grant, &failure.cause);
             // The next pull must say so if the disk is full, or it would bring the next failure.
             self.services.dir.check_full();
             if log.has_lacked_memory() {
@@ -92,15 +97,18 @@ impl Slots {
         }
     }
 
-    /// Holds back the failure of a stage that has found the disk full. The outputs that earlier
-    /// stages have read are deleted only after a heartbeat, and the next attempt needs their room.
-    fn await_deletions(&self, grant: &Grant, cause: &FailureCause) {
-        let follows_stages =
-            matches!(grant.work, Work::Stage(_)) && grant.attempt.task.round.round > 0;
-        if follows_stages && matches!(cause, FailureCause::DiskFull { .. }) {
-            let pause = async { tokio::time::sleep(DELETION_TIME).await };
-            self.services.blocks.wait(pause, &grant.stopped);
+    /// Waits a moment after a task of a stage has found the disk full, and returns true if much
+    /// room has become free. Outputs that no stage needs are deleted only after a heartbeat.
+    fn gets_room(&self, grant: &Grant) -> bool {
+        if !matches!(grant.work, Work::Stage(_)) || grant.has_side_effects() {
+            return false;
         }
+        let blocks = &self.services.blocks;
+        let before = blocks.store().usage();
+        let pause = async { tokio::time::sleep(DELETION_TIME).await };
+        blocks.wait(pause, &grant.stopped);
+        let freed_bytes = before.used.saturating_sub(blocks.store().usage().used);
+        freed_bytes > before.budget / FREED_DIVISOR
     }
 
     fn panicked(&self, grant: &Grant, message: String, cell: usize) -> Outcome {

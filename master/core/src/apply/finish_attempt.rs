@@ -18,7 +18,7 @@ use super::disk_limit::enforce_after_part;
 use super::effects::{
     LogOf, Lost, accept, begin_early_stages, charge_loss, end_job, end_stage, end_work, input_of,
     is_out_of_order, keep_log, known_reason, lose_segments, may_plan_maps_again, note_run,
-    plan_again, plan_in_order, plan_maps_again, release, reset_reduces, supersedes,
+    plan_again, plan_in_order, plan_maps_again, release, requeue, reset_reduces, supersedes,
 };
 use super::fail_attempt::{Charge, fail, tail, take_failure};
 use super::failed_inputs::{check_first_inputs, lists_failed_inputs};
@@ -397,10 +397,7 @@ pub(super) fn outdate(
             worker,
             loss: Some(AttemptLoss::Lacked(Shortage::SlotMemory)),
         };
-        if !charge_loss(context, lacked) && idle {
-            let task = attempt.task;
-            context.events.push(Event::TaskIdle { task });
-        }
+        requeue(context, lacked, idle);
     } else if known == ReplanReason::DiskFull
         && context.state.level >= Level::V0_8
         && job.is_some_and(is_out_of_order)
@@ -481,8 +478,5 @@ fn stop(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch, reas
         // Workers give this reason only to a leader of level 5, which has asked for the attempt.
         loss: (reason == KillReason::Stalled).then_some(AttemptLoss::Moved),
     };
-    if !charge_loss(context, lost) && idle {
-        let task = attempt.task;
-        context.events.push(Event::TaskIdle { task });
-    }
+    requeue(context, lost, idle);
 }

@@ -7,7 +7,7 @@ use vivat_shared::ids::{AttemptId, WorkerEpoch};
 use vivat_shared::timeline::KillReason;
 
 use super::Context;
-use super::effects::{Lost, NoticeOutcome, charge_loss, end_try, revoke};
+use super::effects::{Lost, NoticeOutcome, end_try, requeue, revoke};
 use crate::command::{Event, Rejection, Reply};
 use crate::level::Level;
 use crate::state::AttemptLoss;
@@ -41,9 +41,5 @@ fn recall(context: &mut Context<'_>, attempt: AttemptId, worker: WorkerEpoch) {
         worker,
         loss: Some(AttemptLoss::Moved),
     };
-    let has_ended_job = charge_loss(context, moved);
-    if is_idle && !has_ended_job {
-        let task = attempt.task;
-        context.events.push(Event::TaskIdle { task });
-    }
+    requeue(context, moved, is_idle);
 }

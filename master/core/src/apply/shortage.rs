@@ -16,7 +16,7 @@ use vivat_shared::settings::HOURS_LABEL;
 use super::effects::is_out_of_order;
 use crate::level::Level;
 use crate::scheduler::larger_workers;
-use crate::state::{Job, Occasion, Shortage, State, Worker};
+use crate::state::{Job, Occasion, Shortage, State, Worker, shortage_of};
 
 /// Tasks move to larger workers instead of a leaner plan if those have this part of all slots.
 /// Otherwise a few workers would run the whole query.
@@ -49,7 +49,7 @@ pub(super) fn has_larger_worker(
         return false;
     };
     let own_bytes = state.worker(worker).map_or(0, |worker| worker.size(kind));
-    let lacked_bytes = match state.shortage_of(job, task) {
+    let lacked_bytes = match shortage_of(state, job, task) {
         Some((earlier, bytes)) if earlier == kind => own_bytes.max(bytes),
         Some(_) | None => own_bytes,
     };
@@ -63,7 +63,7 @@ pub(super) fn prefers_larger_worker(state: &State, task: TaskId, worker: WorkerI
         return false;
     };
     // The task has moved once, and that has not helped.
-    if state.shortage_of(job, task).is_some() {
+    if shortage_of(state, job, task).is_some() {
         return false;
     }
     let kind = Shortage::SlotMemory;

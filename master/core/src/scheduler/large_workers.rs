@@ -7,7 +7,7 @@ use super::LivenessView;
 use super::candidates::narrow;
 use super::permission::suits;
 use super::second_opinion::is_doubted;
-use crate::state::{Job, Occasion, Shortage, State, Worker};
+use crate::state::{Job, Occasion, Shortage, State, Worker, shortage_of};
 
 /// Returns the workers with more than `bytes` that could take a task, as far as the log knows.
 /// `apply` moves a task only if there is one, so the scheduler must choose among them.
@@ -31,7 +31,7 @@ pub(crate) fn large_enough<'s>(
     job: &'s Job,
     task: TaskId,
 ) -> Option<Vec<&'s Worker>> {
-    let (kind, lacked_bytes) = state.shortage_of(job, task)?;
+    let (kind, lacked_bytes) = shortage_of(state, job, task)?;
     let mut larger = Vec::from_iter(larger_workers(state, job, task, kind, lacked_bytes));
     narrow(&mut larger, |worker| !is_doubted(job, worker.id));
     narrow(&mut larger, |worker| {

@@ -53,8 +53,8 @@ pub(crate) use restoring::awaited_holder;
 pub use second_opinion::is_doubted;
 pub(crate) use second_opinion::{avoided, best_witnesses, grant_terms};
 pub use short_jobs::{ShortJob, SpareSlot, fill_spare_slots, short_job};
-pub(crate) use stalls::holding_up;
 pub use stalls::{Rescues, may_need_rescues, rescues};
+pub(crate) use stalls::{has_stalled, holding_up};
 
 /// What the leader knows about the workers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

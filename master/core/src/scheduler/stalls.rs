@@ -28,7 +28,7 @@ use crate::command::Grant;
 use crate::level::Level;
 use crate::limits::QUICK_MOVES;
 use crate::state::running_limit::GrantBudget;
-use crate::state::{Job, Objection, Occasion, Running, State, Worker};
+use crate::state::{Job, Objection, Occasion, Running, State, TaskTable, Worker, shortage_of};
 
 /// Stalled attempts that one run looks at. Each costs a search among all workers.
 const STALLS_MAX: usize = 256;
@@ -115,6 +115,19 @@ fn is_queued_behind_stall(
     !liveness.attempts.contains_key(&attempt) && liveness.still.has_stall(worker.worker)
 }
 
+/// Returns true if an attempt has stalled, or shows the first signs of it on a worker where its
+/// task has stalled before. So a restart does not hide the fault.
+pub(crate) fn has_stalled(
+    liveness: &LivenessView,
+    table: &TaskTable,
+    attempt: AttemptId,
+    worker: WorkerEpoch,
+) -> bool {
+    let mut earlier = table.moved_from(attempt.task.index);
+    liveness.still.is_stalled(attempt)
+        || (liveness.still.is_still(attempt) && earlier.any(|from| from == worker.worker))
+}
+
 /// Returns true if a stalled attempt may be given up, when its task was moved so often.
 fn is_due_to_move(liveness: &LivenessView, moves: usize, stillness: Stillness) -> bool {
     has_waited(liveness, (moves + 1).saturating_sub(QUICK_MOVES), stillness)
@@ -142,7 +155,8 @@ pub(crate) fn holding_up(state: &State, liveness: &LivenessView) -> BTreeSet<Wor
         let stands_still = |live: &Running| {
             let number = live.number;
             let attempt = AttemptId { task, number };
-            still.is_stalled(attempt) || is_queued_behind_stall(liveness, attempt, live.worker)
+            has_stalled(liveness, table, attempt, live.worker)
+                || is_queued_behind_stall(liveness, attempt, live.worker)
         };
         if stillness.blames_worker()
             && is_due_to_move(liveness, table.moves(task.index), stillness)
@@ -320,7 +334,7 @@ impl<'a> RescueRun<'a> {
         let table = job.active().and_then(|active| active.table(task));
         let needs_large = table.is_some_and(|table| table.shortages(task.index).count() > 1)
             && large_enough(state, liveness, job, task).is_some();
-        let shortage = state.shortage_of(job, task);
+        let shortage = shortage_of(state, job, task);
         let runners = liveness.reliance(state).runners(Occasion::Now);
         runners.filter(move |other| {
             other.id != holder

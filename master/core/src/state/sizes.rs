@@ -46,15 +46,13 @@ impl Worker {
     }
 }
 
-impl State {
-    /// Returns what a task has lacked last, and the most of it that was too little.
-    pub(crate) fn shortage_of(&self, job: &Job, task: TaskId) -> Option<(Shortage, u64)> {
-        let table = job.active()?.table(task)?;
-        let (_, kind) = table.shortages(task.index).last()?;
-        let workers = table
-            .shortages(task.index)
-            .filter(|(_, other)| *other == kind)
-            .filter_map(|(worker, _)| self.worker(worker));
-        Some((kind, workers.map(|worker| worker.size(kind)).max()?))
-    }
+/// Returns what a task has lacked last, and the most of it that was too little.
+pub(crate) fn shortage_of(state: &State, job: &Job, task: TaskId) -> Option<(Shortage, u64)> {
+    let table = job.active()?.table(task)?;
+    let (_, kind) = table.shortages(task.index).last()?;
+    let workers = table
+        .shortages(task.index)
+        .filter(|(_, other)| *other == kind)
+        .filter_map(|(worker, _)| state.worker(worker));
+    Some((kind, workers.map(|worker| worker.size(kind)).max()?))
 }

@@ -5,7 +5,7 @@ use vivat_shared::health::describe_ms;
 use vivat_shared::ids::AttemptId;
 use vivat_shared::task_settings::outage_wait_ms;
 
-use crate::scheduler::LivenessView;
+use crate::scheduler::{LivenessView, has_stalled};
 use crate::state::{Active, Job, Objection, Occasion, State, StoreGate};
 
 /// Maximum number of attempts, and of workers, that an explanation names.
@@ -24,13 +24,14 @@ pub(super) fn has_stalled_task(job: &Job, active: &Active, liveness: &LivenessVi
         .stalled_in(job.id)
         .filter(|(_, _, stillness)| stillness.blames_worker())
         .any(|(AttemptId { task, .. }, _, _)| {
-            let live = active
-                .table(task)
-                .map_or(&[][..], |table| table.live(task.index));
+            let Some(table) = active.table(task) else {
+                return false;
+            };
+            let live = table.live(task.index);
             !live.is_empty()
                 && live.iter().all(|running| {
                     let number = running.number;
-                    liveness.still.is_stalled(AttemptId { task, number })
+                    has_stalled(liveness, table, AttemptId { task, number }, running.worker)
                 })
         })
 }

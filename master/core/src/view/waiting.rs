@@ -17,7 +17,9 @@ use crate::scheduler::{
     retry_availability, settings_for,
 };
 use crate::state::running_limit::owner_slots_max;
-use crate::state::{Active, Job, Objection, Occasion, Phase, Reliance, State, Worker, turn_of};
+use crate::state::{
+    Active, Job, Objection, Occasion, Phase, Reliance, State, Worker, shortage_of, turn_of,
+};
 
 /// Maximum number of off-hours workers that an explanation names.
 const RESTING_NAMED_MAX: usize = 5;
@@ -116,7 +118,7 @@ fn explain_next(
             avoided.join(", ")
         ));
     }
-    if let Some((kind, bytes)) = state.shortage_of(job, next) {
+    if let Some((kind, bytes)) = shortage_of(state, job, next) {
         lines.push(format!(
             "it needs a worker with more than {bytes} bytes {kind}"
         ));

@@ -20,6 +20,8 @@ use crate::dice::Dice;
 use super::link::Link;
 use super::rule::{Behavior, Direction, Installed, Rule, Rules};
 
+/// The largest piece that passes [`Rule::LoseLarge`].
+const SMALL_BYTES_MAX: usize = 1_400;
 /// Maximum number of bytes per read.
 const READ_BYTES: usize = 16 * 1024;
 /// Bytes that one direction buffers, about as many as two sockets would. With a delay
@@ -219,6 +221,7 @@ impl<'a> Pump<'a> {
             Behavior::Rule(
                 Rule::Pass
                 | Rule::Delay { .. }
+                | Rule::LoseLarge
                 | Rule::Reset
                 | Rule::Bandwidth { .. }
                 | Rule::CutAfter { .. },
@@ -339,6 +342,9 @@ impl<'a> Pump<'a> {
                 self.duty.last_due = due;
                 is_late = true;
             }
+            Behavior::Rule(Rule::LoseLarge) if bytes > SMALL_BYTES_MAX => {
+                self.dead_by.get_or_insert(self.rules.borrow().clone());
+            }
             Behavior::Rule(Rule::Stall) if self.dead_by.is_none() => self.hit(installed, bytes),
             Behavior::Rule(_) | Behavior::LoseResponse { .. } => {}
         }
@@ -368,6 +374,7 @@ impl<'a> Pump<'a> {
                 | Rule::Stall
                 | Rule::Drop
                 | Rule::HalfOpen
+                | Rule::LoseLarge
                 | Rule::Reset,
             )
             | Behavior::LoseResponse { .. } => usize::MAX,

@@ -45,6 +45,9 @@ pub enum Rule {
     /// connection exists, even after the rule is replaced. The other direction keeps
     /// working. New connections are accepted, but this direction is dead on them too.
     HalfOpen,
+    /// A connection becomes [half-open](Self::HalfOpen) at its first piece of more than 1,400
+    /// bytes, as behind a tunnel with a wrong MTU.
+    LoseLarge,
     /// Both sides of every open connection get an RST. So does the caller of every new
     /// one, which the target never sees.
     Reset,

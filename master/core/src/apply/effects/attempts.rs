@@ -159,6 +159,15 @@ pub(in crate::apply) struct Lost {
     pub loss: Option<AttemptLoss>,
 }
 
+/// Charges a loss, and announces the task if that has left it idle and its job goes on.
+pub(in crate::apply) fn requeue(context: &mut Context<'_>, lost: Lost, is_idle: bool) {
+    let task = lost.attempt.task;
+    let has_ended_job = charge_loss(context, lost);
+    if is_idle && !has_ended_job {
+        context.events.push(Event::TaskIdle { task });
+    }
+}
+
 /// Counts a loss of a task. If the task reaches the limit, fails its job and returns true.
 pub(in crate::apply) fn charge_loss(context: &mut Context<'_>, lost: Lost) -> bool {
     let AttemptId { task, number } = lost.attempt;

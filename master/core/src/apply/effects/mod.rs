@@ -19,7 +19,7 @@ mod stages;
 mod workers;
 
 pub(super) use attempts::{
-    Lost, accept, charge_loss, crash_failure, input_of, lose_map, release, revoke,
+    Lost, accept, charge_loss, crash_failure, input_of, lose_map, release, requeue, revoke,
 };
 pub(super) use early_stages::{begin_early_stages, is_out_of_order, plan_in_order};
 pub(super) use ending::end_job;
