@@ -113,6 +113,8 @@ struct Seen {
     relapses: u32,
     trial: Option<Trial>,
     transits: Transits,
+    /// True if its last grave evidence has made it only impaired.
+    was_spared: bool,
 }
 
 /// The last stall that was proven against a worker.
@@ -214,6 +216,7 @@ impl Watch {
             relapses: 0,
             trial: None,
             transits: Transits::default(),
+            was_spared: false,
         };
         let seen = self.workers.entry(worker.worker).or_insert_with(first);
         if seen.epoch != worker.epoch {
@@ -424,7 +427,8 @@ impl Judgement<'_> {
             HealthStatus::OnTrial if !self.has_passed_trial(seen) => Some(current.clone()),
             // It was spared only because too many are excluded.
             HealthStatus::Impaired
-                if current.cause == HealthCause::Stalled && good_ms < RECOVERY_MS / self.speed =>
+                if (seen.was_spared || current.cause == HealthCause::Stalled)
+                    && good_ms < RECOVERY_MS / self.speed =>
             {
                 Some(current.clone())
             }
@@ -504,7 +508,8 @@ impl Judgement<'_> {
         if has_status(self.state, worker, HealthStatus::Unhealthy) {
             return finding.with_status(HealthStatus::Unhealthy, self.now_ms);
         }
-        if finding.cause != HealthCause::Disk && self.exclusions_left == 0 {
+        seen.was_spared = finding.cause != HealthCause::Disk && self.exclusions_left == 0;
+        if seen.was_spared {
             finding.reason.push_str(
                 "; it still gets work, because the fault may be elsewhere: more than half of the \
                  workers would be unhealthy",

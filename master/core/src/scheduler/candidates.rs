@@ -151,8 +151,14 @@ impl Candidates {
             .filter(|&at| capacities.has_place(at, want) && !(spare && is_avoided(at)))
             .collect();
         narrow(&mut fits, |at| !has_stall(at));
-        // If it has been everywhere, it takes the workers in turn.
-        let tries = |at: &usize| tries(want, capacities.worker(*at));
+        // If it has been everywhere, it takes the workers in turn. A failure is quicker than a
+        // stall, so those that it had to leave come last.
+        let table = want.job.active().and_then(|active| active.table(want.task));
+        let tries = |at: &usize| {
+            let worker = capacities.worker(*at);
+            let moves = table.map_or(0, |table| table.moves_from(want.task.index, worker.id));
+            (moves, tries(want, worker))
+        };
         let fewest = fits.iter().map(tries).min();
         fits.retain(|at| Some(tries(at)) == fewest);
         let is_preferred = |at: &usize| Some(capacities.worker(*at).id) == want.preferred;
@@ -183,13 +189,6 @@ fn eligible(capacities: &Capacities<'_>, want: &TaskRequest<'_>) -> Vec<usize> {
     narrow(&mut permitting, |at| {
         !still.has_slow_link(capacities.worker(at).id)
     });
-    // A notification has few tries, and is no test for a worker on trial.
-    if want.task.kind == TaskKind::Notify {
-        let health = capacities.state.health();
-        narrow(&mut permitting, |at| {
-            health.get(capacities.worker(at).id).is_none()
-        });
-    }
     if !permitting.is_empty() {
         return permitting;
     }
@@ -299,6 +298,12 @@ pub(super) fn by_policy(
 /// Returns the number that selects a task's worker, modulo the candidates; `None` if the policy
 /// ranks the workers.
 fn turn_of(want: &TaskRequest<'_>) -> Option<u64> {
+    // A notification that has failed tries the workers in turn.
+    if want.task.kind == TaskKind::Notify
+        && let Some(tries @ 1..) = want.job.notice.as_ref().map(|notice| notice.tries)
+    {
+        return Some(tries.into());
+    }
     match want.job.spec.policy {
         Policy::RoundRobin => Some(u64::from(want.task.index)),
         Policy::Random => Some(xxh3_64(want.task.to_string().as_bytes())),

@@ -88,7 +88,7 @@ fn is_on_trial(state: &State, worker: &Worker) -> bool {
 
 /// Returns how many tasks a worker may get now. One on trial gets one at a time, if others take the
 /// rest.
-pub(super) fn trial_tasks_left(state: &State, reliance: Reliance<'_>, worker: &Worker) -> u32 {
+pub(crate) fn trial_tasks_left(state: &State, reliance: Reliance<'_>, worker: &Worker) -> u32 {
     if !is_on_trial(state, worker) || reliance.runners(Occasion::Extra).next().is_none() {
         return u32::MAX;
     }

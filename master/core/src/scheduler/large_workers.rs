@@ -9,6 +9,9 @@ use super::permission::suits;
 use super::second_opinion::is_doubted;
 use crate::state::{Job, Occasion, Shortage, State, Worker, shortage_of};
 
+/// A task no longer waits for a large worker with a fault, if it has left that one this often.
+const MOVES_MAX: usize = 2;
+
 /// Returns the workers with more than `bytes` that could take a task, as far as the log knows.
 /// `apply` moves a task only if there is one, so the scheduler must choose among them.
 pub(crate) fn larger_workers<'s>(
@@ -18,8 +21,17 @@ pub(crate) fn larger_workers<'s>(
     kind: Shortage,
     bytes: u64,
 ) -> impl Iterator<Item = &'s Worker> {
-    let workers = state.reliance().runners(Occasion::Later);
-    workers.filter(move |worker| worker.size(kind) > bytes && suits(state, worker, job, task))
+    let table = job.active().and_then(|active| active.table(task));
+    let is_given_up = move |worker: &Worker| {
+        state.health().get(worker.id).is_some()
+            && table.is_some_and(|table| table.moves_from(task.index, worker.id) >= MOVES_MAX)
+    };
+    state
+        .reliance()
+        .runners(Occasion::Later)
+        .filter(move |worker| {
+            worker.size(kind) > bytes && !is_given_up(worker) && suits(state, worker, job, task)
+        })
 }
 
 /// Returns the workers that have twice as much as was too little, or else the largest. So a few

@@ -37,6 +37,7 @@ use crate::health::{LastReaders, StillAttempts};
 use crate::state::{Lane, Observed, Reliance, State, Worker};
 pub use backup::backups;
 pub(crate) use backup::jobs_at_work;
+pub(crate) use capacity::trial_tasks_left;
 use grant_run::GrantRun;
 pub(crate) use input_availability::{
     InputAvailability, input_availability, missing_holders, retry_availability,

@@ -123,9 +123,8 @@ pub(crate) fn has_stalled(
     attempt: AttemptId,
     worker: WorkerEpoch,
 ) -> bool {
-    let mut earlier = table.moved_from(attempt.task.index);
-    liveness.still.is_stalled(attempt)
-        || (liveness.still.is_still(attempt) && earlier.any(|from| from == worker.worker))
+    let has_stalled_before = table.moves_from(attempt.task.index, worker.worker) > 0;
+    liveness.still.is_stalled(attempt) || (liveness.still.is_still(attempt) && has_stalled_before)
 }
 
 /// Returns true if a stalled attempt may be given up, when its task was moved so often.
@@ -212,7 +211,7 @@ impl<'a> RescueRun<'a> {
         let task = attempt.task;
         let job = self.state.job(attempt.job())?;
         // A notification has its own pauses and its own end.
-        if task.kind == TaskKind::Notify && stillness.waits_for == Some(Wait::Link) {
+        if self.state.is_telling(attempt, worker) && stillness.waits_for == Some(Wait::Link) {
             self.abandon(attempt, worker);
         }
         let active = self.state.check_live(attempt, worker).ok()?;
@@ -283,10 +282,8 @@ impl<'a> RescueRun<'a> {
         others.min_by_key(|other| {
             let has_missed = active.opinions.given_by(task, other.id).is_some();
             // An opinion counts as a move, too.
-            let moves = table
-                .moved_from(task.index)
-                .filter(|from| *from == other.id);
-            let stalls = moves.count().saturating_sub(usize::from(has_missed));
+            let moves = table.moves_from(task.index, other.id);
+            let stalls = moves.saturating_sub(usize::from(has_missed));
             let load = other.held() * 100 / other.info.slots.max(1);
             (stalls, has_missed, failed_on.contains(&other.id), load)
         })
@@ -308,8 +305,7 @@ impl<'a> RescueRun<'a> {
         let others: Vec<&Worker> = self.others(job, task, worker.worker).collect();
         // A second attempt needs time to begin, and other workers to recover.
         let has_prospect = !others.is_empty() || table.live(task.index).len() > 1;
-        let moves = table.moved_from(task.index);
-        let restarts = moves.filter(|from| *from == worker.worker).count();
+        let restarts = table.moves_from(task.index, worker.worker);
         stillness.waits_for.is_none()
             && task.kind != TaskKind::Commit
             && others

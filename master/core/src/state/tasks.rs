@@ -309,6 +309,13 @@ impl TaskTable {
             .map(|attempt| attempt.worker)
     }
 
+    /// Returns how often it has left one worker in that way.
+    pub(crate) fn moves_from(&self, index: u32, worker: WorkerId) -> usize {
+        self.moved_from(index)
+            .filter(|from| *from == worker)
+            .count()
+    }
+
     /// Returns the workers that were too small for a task, with what it lacked there.
     pub(crate) fn shortages(&self, index: u32) -> impl Iterator<Item = (WorkerId, Shortage)> + '_ {
         let lost = self.lost_attempts.get(&index).into_iter().flatten();

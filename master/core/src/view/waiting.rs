@@ -14,7 +14,7 @@ use crate::limits::RETURN_WAIT_MS;
 use crate::scheduler::{
     InputAvailability, LivenessView, WorkerLiveness, avoided, awaited_holder, best_witnesses,
     has_resources, holders, input_availability, large_enough, missing_holders, permits_for_job,
-    retry_availability, settings_for,
+    retry_availability, settings_for, trial_tasks_left,
 };
 use crate::state::running_limit::owner_slots_max;
 use crate::state::{
@@ -336,7 +336,9 @@ fn unmet(
         let seen = liveness.workers.iter();
         let with_room = seen.filter(move |(_, seen)| has_room(seen));
         let workers = with_room.filter_map(move |(worker, _)| state.worker(*worker));
-        workers.filter(accepts)
+        workers
+            .filter(accepts)
+            .filter(move |worker| trial_tasks_left(state, reliance, worker) > 0)
     };
     if with_room().any(open) {
         return None;

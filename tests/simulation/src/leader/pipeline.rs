@@ -177,6 +177,9 @@ fn toggle_pause(state: &State, now_ms: u64) -> Command {
 
 /// Returns what a leader proposes for `schedule run --due`, unless it refuses.
 fn repeat(state: &State, name: &str, due_ms: u64, key: String) -> Option<Command> {
+    if due_ms > state.now_ms() {
+        return None;
+    }
     let schedule = state.schedules().get(name).expect("nobody removes it");
     let known = recent_window(state.schedules(), schedule, due_ms);
     let due: Due = known.unwrap_or_else(|| Periodic.due(due_ms));

@@ -103,6 +103,8 @@ struct Account {
 #[derive(Debug, Clone, Default)]
 pub struct Oracle {
     reference: State,
+    /// When the last entry was sent that has told the cluster's age.
+    aged_at_ms: u64,
     chain: Vec<u64>,
     whole: BTreeMap<u64, u64>,
     violation: Option<Violation>,
@@ -177,9 +179,14 @@ impl Oracle {
         let applied = apply(&mut self.reference, index, &append.proposal);
         self.chain.push(self.reference.chained_hash());
         env.say(|| format!("{index}: {append:?}\n         {applied:?}"));
+        // The entry of a deposed leader has no age. Its jobs count from the last one that has.
+        if append.proposal.term >= before.term() {
+            self.aged_at_ms = append.sent_at_ms;
+        }
+        let begun_at_ms = append.sent_at_ms.min(self.aged_at_ms);
         for reply in &applied.replies {
             if let Reply::Job { job, created: true } = reply {
-                self.account(*job).submitted_at_ms = append.sent_at_ms;
+                self.account(*job).submitted_at_ms = begun_at_ms;
             }
         }
         for (command, reply) in append.proposal.commands.iter().zip(&applied.replies) {
@@ -187,7 +194,7 @@ impl Oracle {
             | (Command::Schedule { .. }, Reply::Job { job, .. }) = (command, reply)
                 && self.is_retried(&before, *job)
             {
-                self.account(*job).submitted_at_ms = append.sent_at_ms;
+                self.account(*job).submitted_at_ms = begun_at_ms;
             }
         }
         self.check_replies(env, &before, &append.proposal.commands, &applied);
