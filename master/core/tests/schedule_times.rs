@@ -389,3 +389,29 @@ fn log_has_the_gaps_only_from_level_7_on() {
     }
     assert_eq!(replayed, *runner.state());
 }
+
+#[test]
+fn follower_runs_by_hand_on_no_part_of_a_window_that_has_failed_before_it() {
+    let mut runner = cluster(&["a", &format!("b after=a append={WINDOW}")]);
+    runner.check("wake a 50", "job-1, created");
+    runner.run("cancel job-1");
+
+    let overlaps = RunProblem::Overlaps {
+        appender: "b".to_owned(),
+        other_ms: 50_000,
+    };
+    assert_eq!(problem(&runner, "b", 30), Some(overlaps));
+}
+
+#[test]
+fn follower_of_single_periods_takes_no_longer_window_from_the_schedule_before_it() {
+    let mut runner = cluster(&[&format!("a append={WINDOW}"), "b after=a inputs=/{due}"]);
+    runner.check("wake a 50", "job-1, created");
+
+    assert_eq!(start(&runner, "a", 50), Some(0));
+    assert_eq!(
+        start(&runner, "b", 50),
+        None,
+        "the cron line gives its window"
+    );
+}

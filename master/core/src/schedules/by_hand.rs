@@ -97,6 +97,11 @@ fn check_window(
         if let Some(other) = unfinished.find(|other| other.overlaps(due)) {
             return Err(overlaps(other.at_ms));
         }
+        // A failed window of the schedule before it reaches the follower once it is repeated.
+        let earlier_ms = own.memory.outcomes.overlapping_time(due);
+        if let Some(other_ms) = earlier_ms.filter(|other_ms| *other_ms != due.at_ms) {
+            return Err(overlaps(other_ms));
+        }
     }
     let first = chain.last().unwrap_or(&appender);
     let next_start_ms = first
