@@ -64,6 +64,7 @@
 //! | 6 | 0.7.0 | a stage of a query may begin before its turn |
 //! | 7 | 0.8.0 | a schedule appends no time again that has succeeded, or that may have |
 //! | 7 | 0.8.0 | a skipped time that no run covers is a gap; so is a follower's run on a part |
+//! | 7 | 0.8.0 | a schedule does not resume at a time that has run by hand |
 //! | 7 | 0.8.0 | a restored state knows the last entry of its backup |
 //! | 7 | 0.8.0 | a cluster that was restored skips the job numbers up to the time |
 //! | 7 | 0.8.0 | the leader recalls attempts whose messages do not get through |

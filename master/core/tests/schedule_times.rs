@@ -415,3 +415,13 @@ fn follower_of_single_periods_takes_no_longer_window_from_the_schedule_before_it
         "the cron line gives its window"
     );
 }
+
+#[test]
+fn late_resume_does_not_go_back_to_a_time_that_has_run_by_hand() {
+    let mut runner = cluster(&[&format!("a append={WINDOW}")]);
+    runner.check("pause a", "done");
+    succeed(&mut runner, "run a 20 by-hand");
+
+    runner.check("resume a 15", "changed");
+    runner.check("resume a 25", "done");
+}

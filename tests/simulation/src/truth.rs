@@ -320,8 +320,12 @@ pub fn check_locations(
 }
 
 /// Checks that no worker is marked without a fault. A broken link may be blamed on either end.
-pub fn check_mark(world: &mut World, worker: WorkerId) {
-    let is_possible = machine(world, worker).is_none_or(|machine| machine.was_broken)
+pub fn check_mark(world: &mut World, worker: WorkerId, cause: Option<HealthCause>) {
+    // Three lost pulls in a row use up the deadline of a grant.
+    let has_lossy_link =
+        cause == Some(HealthCause::Unreachable) && world.env.evidence.count(Fact::MessageLost) >= 3;
+    let is_possible = has_lossy_link
+        || machine(world, worker).is_none_or(|machine| machine.was_broken)
         || world.env.evidence.count(Fact::WorkerCutOff) > 0
         || world.env.evidence.count(Fact::LinkNarrowed) > 0;
     if !is_possible {

@@ -66,7 +66,11 @@ pub(super) fn judge(world: &mut World, at: MasterAt, age_ms: u64) {
         match health.as_ref().map(|health| health.status) {
             Some(HealthStatus::Unhealthy) => {
                 world.env.note(Fact::WorkerMarked);
-                truth::check_mark(world, worker.worker);
+                truth::check_mark(
+                    world,
+                    worker.worker,
+                    health.as_ref().map(|health| health.cause),
+                );
             }
             Some(HealthStatus::OnTrial) => world.env.note(Fact::WorkerOnTrial),
             Some(HealthStatus::Impaired) | None => {}

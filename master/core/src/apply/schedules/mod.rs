@@ -150,6 +150,11 @@ fn resume(state: &mut State, schedule: &Schedule, advance: &Advance) -> Result<R
     }
     check_not_revoked(state, schedule)?;
     check_advance(schedule, advance)?;
+    // A late entry may name a time that has run by hand since. The next window would span it again.
+    let has_run = |next_ms: u64| schedule.runs.iter().any(|run| run.due_ms == next_ms);
+    if state.level >= Level::V0_8 && advance.next_due_ms.is_some_and(has_run) {
+        return Err(changed(schedule));
+    }
 
     skip(state, schedule, advance, "the schedule was paused");
     state
