@@ -53,7 +53,7 @@ pub(super) async fn subject(
     subjects.dedup();
 
     let is_certain = subjects.len() == 1 && sources.iter().all(|source| source.files().len() <= 1);
-    if let Some(context) = context.filter(|_| !is_certain) {
+    if !is_certain && let Some(context) = context {
         let deadline = Instant::now() + SEARCH_TIME_MAX;
         for source in &sources {
             if let Some(file) = source.find_file(failed, access, &context, deadline).await {
@@ -112,7 +112,7 @@ fn trace(operand: &ExprRef, operator: &Plan, target: &DataType) -> Vec<Source> {
     while let Some((expr, operator, cast)) = open.pop() {
         let expr = unwatched(&expr);
         let scan = Scan::from_plan(operator).map(|_| Arc::clone(operator));
-        let Some(column) = expr.downcast_ref::<Column>().filter(|_| scan.is_none()) else {
+        let (Some(column), None) = (expr.downcast_ref::<Column>(), &scan) else {
             sources.extend(words_for(expr).map(|subject| Source {
                 subject,
                 scan,

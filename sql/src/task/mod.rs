@@ -152,7 +152,11 @@ impl Task<'_> {
             return runtime.error(error);
         };
         // With types from samples, another plan follows, so no file is searched yet.
-        let context = self.context().ok().filter(|_| !self.stages.has_samples);
+        let context = if self.stages.has_samples {
+            None
+        } else {
+            self.context().ok()
+        };
         let subject = failed_casts::subject(&failed, self.stages.whole(), access, context);
         match runtime.wait(subject) {
             Ok(Some(subject)) => failed.error_about(&subject).into(),
