@@ -47,7 +47,7 @@ const HIDDEN: &str = "the sandbox gives commands a /tmp of their own: --side-fil
 
 /// Returns a hint for a failed job, usually based on the cause. If the program recognised nothing
 /// in its input and the file is on this machine, the hint is based on the file's content.
-/// It is empty if the message already says all that can help.
+/// The hint is empty if the message already says all that can help.
 pub fn hint(job: &JobView, failure: &JobFailure) -> String {
     if job.reason.contains(MAY_BE_VISIBLE) {
         return format!(

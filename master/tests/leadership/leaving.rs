@@ -24,6 +24,16 @@ async fn cluster_with_dataset() -> (Cluster, u64) {
     (cluster, opened.dataset)
 }
 
+async fn place_block(cluster: &Cluster, dataset: u64) {
+    let request = v1::PlaceBlocksRequest {
+        dataset,
+        block_bytes: 10,
+        ..v1::PlaceBlocksRequest::default()
+    };
+    let mut data = DataServiceClient::new(cluster.leader_channel().await);
+    data.place_blocks(request).await.unwrap();
+}
+
 async fn leave(cluster: &Cluster, worker: &Worker) -> v1::LeaveClusterResponse {
     eventually("the cluster has the newest level", async || {
         let request = v1::LeaveClusterRequest {
@@ -72,13 +82,7 @@ async fn worker_leaves_only_after_the_other_holder_of_its_block_was_heard_again(
 async fn worker_waits_for_an_upload_whose_first_block_is_on_its_way() {
     let (cluster, dataset) = cluster_with_dataset().await;
     let chosen = Worker::register(&cluster, "chosen").await;
-    let request = v1::PlaceBlocksRequest {
-        dataset,
-        block_bytes: 10,
-        ..v1::PlaceBlocksRequest::default()
-    };
-    let mut data = DataServiceClient::new(cluster.leader_channel().await);
-    data.place_blocks(request).await.unwrap();
+    place_block(&cluster, dataset).await;
 
     let later = Worker::register(&cluster, "later").await;
     assert_eq!(leave(&cluster, &chosen).await.uploads, 1);
@@ -89,13 +93,7 @@ async fn worker_waits_for_an_upload_whose_first_block_is_on_its_way() {
 async fn new_leader_keeps_a_worker_that_may_get_blocks_of_an_earlier_upload() {
     let (mut cluster, dataset) = cluster_with_dataset().await;
     let worker = Worker::register(&cluster, "chosen").await;
-    let request = v1::PlaceBlocksRequest {
-        dataset,
-        block_bytes: 10,
-        ..v1::PlaceBlocksRequest::default()
-    };
-    let mut data = DataServiceClient::new(cluster.leader_channel().await);
-    data.place_blocks(request).await.unwrap();
+    place_block(&cluster, dataset).await;
 
     cluster.kill(cluster.leader().await);
 

@@ -16,7 +16,7 @@ use vivat_shared::settings::HOURS_LABEL;
 use super::effects::is_out_of_order;
 use crate::level::Level;
 use crate::scheduler::larger_workers;
-use crate::state::{Job, Occasion, Shortage, State, Worker, shortage_of};
+use crate::state::{Job, Occasion, Shortage, State, Worker, shortage_of, worker_size};
 
 /// Tasks move to larger workers instead of a leaner plan if those have this part of all slots.
 /// Otherwise a few workers would run the whole query.
@@ -48,7 +48,7 @@ pub(super) fn has_larger_worker(
     let Some(job) = state.job(task.round.job) else {
         return false;
     };
-    let own_bytes = state.worker(worker).map_or(0, |worker| worker.size(kind));
+    let own_bytes = worker_size(state, worker, kind);
     let lacked_bytes = match shortage_of(state, job, task) {
         Some((earlier, bytes)) if earlier == kind => own_bytes.max(bytes),
         Some(_) | None => own_bytes,
@@ -67,7 +67,7 @@ pub(super) fn prefers_larger_worker(state: &State, task: TaskId, worker: WorkerI
         return false;
     }
     let kind = Shortage::SlotMemory;
-    let lacked_bytes = state.worker(worker).map_or(0, |worker| worker.size(kind));
+    let lacked_bytes = worker_size(state, worker, kind);
     // A worker with hours might keep the task waiting for a day.
     let is_large = |other: &&Worker| {
         other.size(kind) / 2 >= lacked_bytes.max(1) && !other.info.labels.contains_key(HOURS_LABEL)

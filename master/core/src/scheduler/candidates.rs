@@ -124,7 +124,8 @@ impl Candidates {
         capacities: &Capacities<'_>,
         want: &TaskRequest<'_>,
     ) -> Option<usize> {
-        let (state, liveness) = (capacities.state, capacities.liveness);
+        let state = capacities.state;
+        let liveness = capacities.liveness;
         let eligible = self.eligible.iter().map(|&at| capacities.worker(at));
         let awaited = large_enough(state, liveness, want.job, want.task)
             .or_else(|| best_witnesses(state, liveness, want.job, want.task, eligible));

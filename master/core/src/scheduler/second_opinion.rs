@@ -10,7 +10,7 @@ use super::large_workers::larger_workers;
 use crate::level::Level;
 use crate::limits::OPINION_WAIT_MS;
 use crate::state::{
-    Active, Claim, Job, Objection, Occasion, Shortage, State, Worker, others_to_ask,
+    Active, Claim, Job, Objection, Occasion, Shortage, State, Worker, others_to_ask, worker_size,
 };
 
 /// Returns the workers on which the next attempt of a task should not run.
@@ -106,7 +106,7 @@ pub(crate) fn grant_terms(
 /// Returns true if a task would move, because another worker allows its commands more memory.
 fn has_more_command_memory(state: &State, job: &Job, task: TaskId, worker: WorkerId) -> bool {
     let kind = Shortage::CommandMemory;
-    let own_bytes = state.worker(worker).map_or(0, |worker| worker.size(kind));
+    let own_bytes = worker_size(state, worker, kind);
     let mut larger = larger_workers(state, job, task, kind, own_bytes);
     state.level() >= Level::V0_8 && larger.next().is_some()
 }

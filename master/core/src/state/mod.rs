@@ -88,7 +88,7 @@ pub(crate) use schedules::{ActiveRun, JobOrigin, Memory, Outcome, QueuedRun, Tim
 pub use schedules::{PAUSED_BY_HAND, RunCounts, Schedule, Schedules, Syntax};
 pub use shares::Shares;
 pub use sizes::Shortage;
-pub(crate) use sizes::shortage_of;
+pub(crate) use sizes::{shortage_of, worker_size};
 pub(crate) use stages::PlanRelease;
 pub use stages::Stages;
 pub use store_wait::{StoreGate, StoreWait};

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use vivat_shared::ids::TaskId;
+use vivat_shared::ids::{TaskId, WorkerId};
 use vivat_shared::settings::{COMMAND_MEMORY_LABEL, DISK_LABEL, MEMORY_LABEL};
 
 use super::{Job, State, Worker};
@@ -44,6 +44,11 @@ impl Worker {
             .and_then(|text| text.parse().ok());
         bytes.unwrap_or(0_u64) / u64::from(shares)
     }
+}
+
+/// Returns the [size](Worker::size) of a worker, or 0 if the worker is forgotten.
+pub(crate) fn worker_size(state: &State, worker: WorkerId, kind: Shortage) -> u64 {
+    state.worker(worker).map_or(0, |worker| worker.size(kind))
 }
 
 /// Returns what a task has lacked last, and the most of it that was too little.

@@ -245,7 +245,8 @@ impl World {
 
     /// Returns true if the worker on one machine could read from the disk of another now.
     pub fn can_fetch(&self, at: MachineAt, from: MachineAt) -> bool {
-        let (reader, holder) = (self.machines[at].faults, self.machines[from].faults);
+        let reader = self.machines[at].faults;
+        let holder = self.machines[from].faults;
         self.answers(from) && !holder.disk_hangs() && (at == from || holder.reaches(&reader))
     }
 
